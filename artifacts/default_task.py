@@ -26,7 +26,7 @@ from fedbus.artifacts.model_input import class_settings
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
-from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
+from fedbus.artifacts.sources.image_classifier import ImageModel, load_base
 from fedbus.data.fashion_mnist import CLASSES, DEFAULT_SOURCE, load_split
 
 MEAN, STD = (0.5,), (0.5,)
@@ -148,7 +148,7 @@ def main() -> None:
     if not arguments.keep_base:
         _write_base(folder, arguments.source)
     loaded = load_base(str(folder))
-    base = BaseModel(
+    base = ImageModel(
         loaded.model, "fashion-vit", loaded.mean, loaded.std, _LICENCE, {**loaded.origin, "source": "base"}
     )
     manifest = build_artifacts(base, OPTIONS, arguments.directory, command=COMMAND)

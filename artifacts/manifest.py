@@ -13,7 +13,7 @@ from pydantic import BeforeValidator, Field, JsonValue, ValidationError, model_v
 
 from fedbus.artifacts.errors import ArtifactIntegrityError, ManifestError
 from fedbus.artifacts.model_specs import OMIT_NONE, ImageSpec, ManifestPart, ModelFacts
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.process.files import sha256_of
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref, Sha256
@@ -39,7 +39,7 @@ FOLDED_PREFIX = "settled_"
 """Prefix of the names of constants that the build computes, such as masks. They depend on no input or parameter."""
 LAYERS_KEY = "layers"
 """Key in `base` of a suggested model's layers as torch prints them, because its user has no source code of it."""
-SUGGESTED = "suggested"
+SUGGESTED_KEY = "suggested"
 """Key of `ArtifactManifest.base` with the reason for a model that fedbus suggested."""
 POOLING_KEY = "pooling"
 """Key of `ArtifactManifest.base` with the settings of `MeanPoolingClassifier`, if it is the model."""
@@ -221,7 +221,7 @@ class ArtifactManifest(ManifestPart):
 
     version: Literal[1]
     name: Annotated[str, Field(max_length=MAX_NAME_LENGTH)]
-    kind: _Identifier = DEFAULT_KIND
+    kind: _Identifier = DEFAULT_TASK_TYPE
     mode: Annotated[str, Field(pattern=r"^(head|head-weight|full|last-[1-9][0-9]*|lora:[1-9][0-9]*|\S*[.*?\[]\S*)$")]
     model: ModelFacts
     inputs: tuple[str, ...]

@@ -9,7 +9,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.bus.process.installation import install_command, pip_command
 
 
-def missing_package(error: ModuleNotFoundError) -> ExportError:
+def missing_package_error(error: ModuleNotFoundError) -> ExportError:
     """Return the error for a package that builds need and that is missing or does not load."""
     cause: BaseException = error
     # transformers raises a ModuleNotFoundError without a name for any failure of an import.

@@ -23,7 +23,7 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing, as_size
 from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
 
-RESIZING = "resizing"
+RESIZING_KEY = "resizing"
 """Key in the manifest's `base` of how the images of the model are resized."""
 SIZE_HINT = f"write the size into {FILE_NAME} in the model's folder, such as {EXAMPLE_FILE}"
 _HINT = "name a folder of training artifacts, or one that save_pretrained wrote"
@@ -39,7 +39,7 @@ class ModelInput:
     classes: tuple[str, ...]
 
 
-def model_input(directory: Path) -> ModelInput:
+def read_model_input(directory: Path) -> ModelInput:
     """Return the input format of the image model in an artifact folder or in a Hugging Face model folder.
 
     Raises:
@@ -85,7 +85,7 @@ def image_steps(
     return steps, steps.size or model_size
 
 
-def assumed_pixels(manifest: ArtifactManifest) -> str:
+def pixels_warning(manifest: ArtifactManifest) -> str:
     """Return a warning if the artifacts are from a Hugging Face model without an image processor, else ""."""
     config, model = manifest.base.get("config"), manifest.model
     if not isinstance(model, ImageSpec) or not isinstance(config, dict):
@@ -110,19 +110,19 @@ def input_of(manifest: ArtifactManifest) -> ModelInput:
 
 
 def describe_resizing(resizing: Resizing) -> dict[str, Any]:
-    """Return the value of `RESIZING` in a manifest, which always has the three main fields."""
+    """Return the value of `RESIZING_KEY` in a manifest, which always has the three main fields."""
     described: dict[str, Any] = _RESIZING_ADAPTER.dump_python(resizing, mode="json")
     return {"whole": None, **described}
 
 
 def _resizing(manifest: ArtifactManifest, image: ImageFormat) -> Resizing:
     """Return how the artifacts say that images are resized. Early ones have only the settings of their processor."""
-    recorded, processor = manifest.base.get(RESIZING), manifest.base.get("processor")
+    recorded, processor = manifest.base.get(RESIZING_KEY), manifest.base.get("processor")
     if recorded is not None:
         try:
             return _RESIZING_ADAPTER.validate_python(recorded)
         except ValidationError as error:
-            raise ManifestError(f"the manifest has an invalid {RESIZING}: {describe_error(error)}") from None
+            raise ManifestError(f"the manifest has an invalid {RESIZING_KEY}: {describe_error(error)}") from None
     if isinstance(processor, dict):
         config = manifest.base.get("config")
         with suppress(PreparationError):

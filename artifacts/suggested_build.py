@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest
-from fedbus.artifacts.missing_packages import missing_package
+from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest
+from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.progress import Stage
 from fedbus.data.dataset import load_dataset
 
@@ -28,7 +28,7 @@ def build_suggested(dataset: Path, out: Path, *, stage: Stage) -> ArtifactManife
         from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
-        raise missing_package(error) from error
+        raise missing_package_error(error) from error
     model = suggest_model(manifest)
     return build_artifacts(model, model.options, out, command=build_command(dataset, out), stage=stage)
 
@@ -44,6 +44,6 @@ def describe_suggested(manifest: ArtifactManifest, dataset: Path, out: Path) -> 
     command = ["fedbus", "artifacts", "build", "--model", "FILE.py:FUNCTION", "--train", "full"]
     return (
         f"fedbus suggests a {model.architecture} with {model.parameters_total:,} parameters: "
-        f"{manifest.base.get(SUGGESTED)}",
+        f"{manifest.base.get(SUGGESTED_KEY)}",
         f"to train your own model instead: {shlex.join([*command, '--data', str(dataset), '-o', str(out)])}",
     )

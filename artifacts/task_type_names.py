@@ -5,7 +5,7 @@ A task type decides what a model's inputs and outputs mean. All of them are in `
 
 from __future__ import annotations
 
-DEFAULT_KIND = "image-classification"
+DEFAULT_TASK_TYPE = "image-classification"
 """Task type of a manifest or a run that names none."""
 REGRESSION = "regression"
 """Task type of models that estimate a quantity."""

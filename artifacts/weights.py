@@ -14,7 +14,6 @@ from safetensors import SafetensorError
 from safetensors.numpy import load_file
 
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.lora_weights import merge_lora as merge_lora
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.ort_training.checkpoint import EXPORT_ROLES, read_checkpoint
 
@@ -28,7 +27,7 @@ _FROZEN_ROLES = ("weights", "exact_weights")
 """
 
 
-def whole_model(manifest: ArtifactManifest) -> tuple[str, ...]:
+def whole_model_roles(manifest: ArtifactManifest) -> tuple[str, ...]:
     """Return the roles of the files that are needed to export the full model.
 
     Raises:

@@ -16,10 +16,10 @@ from benchmarks.common import Value, report
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Progress, SyntheticTrainer
-from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import RoundClosed, RoundStarted, TaskAssigned
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
@@ -40,7 +40,7 @@ class SlowTrainer(SyntheticTrainer):
         super().__init__(objects)
         self._task_s = task_s
 
-    async def run(self, task: TaskAssigned, progress: Progress) -> Finished:
+    async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
         """Return an update after the duration of a task."""
         await asyncio.sleep(self._task_s)
         return await super().run(task, progress)
@@ -113,7 +113,7 @@ async def measure(arguments: argparse.Namespace) -> list[tuple[float, float]]:
                     "rounds": 1,
                     "quorum": {"fraction": arguments.quorum},
                 }
-                config = run_of(settings, Path()).config
+                config = resolve_settings(settings, Path()).config
                 await start_run(bus, run, config, RunSources())
                 clients = keep_clients(
                     system, store / "cache", run=run, size=arguments.clients, task_s=arguments.task, life=life

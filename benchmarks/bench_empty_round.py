@@ -19,7 +19,7 @@ from benchmarks.common import report
 from benchmarks.runs import synthetic_run
 from fedbus.agents.core.schemas.events import TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.views.run import RunView
-from fedbus.bus.broker.pipelining import Message
+from fedbus.bus.broker.pipelining import Publication
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
@@ -43,7 +43,9 @@ async def broker_alone(events: Sequence[Stored], rounds: int) -> float:
                 # As in a run, the broker must check that each subject has no message yet.
                 condition = {"Nats-Expected-Last-Subject-Sequence": "0"}
                 subjects = (f"ev.bench.{kind}.said.{number}.{index}" for index in range(len(bodies)))
-                messages = [Message(subject, body, condition) for subject, body in zip(subjects, bodies, strict=True)]
+                messages = [
+                    Publication(subject, body, condition) for subject, body in zip(subjects, bodies, strict=True)
+                ]
                 await (await bus.pipeline.send_batch(messages))
 
             for number in range(rounds):

@@ -33,7 +33,7 @@ from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step
 from fedbus.agents.tools.lesson.classroom import QUORUM
 from fedbus.agents.tools.lesson.messages import FEWEST_THINGS, WANTED_PHOTOS, Cheating
-from fedbus.agents.tools.lesson.model_folder import artifacts_for, default_folder, prepare
+from fedbus.agents.tools.lesson.model_folder import default_folder, ensure_lesson_artifacts, prepare
 from fedbus.agents.tools.lesson.recipe import LOUDNESS, run_config, saboteurs_among
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import STEP, TRAINABLE, artifact_paths, load_manifest
@@ -48,7 +48,7 @@ _OBJECTS = {"all": slice(None), "first": slice(1), "others": slice(1, None)}
 
 @cache
 def _engine(model: Path, things: int) -> StepEngine:
-    folder = artifacts_for(model, things)
+    folder = ensure_lesson_artifacts(model, things)
     manifest = load_manifest(folder)
     return StepEngine(manifest, {role: folder / file.path for role, file in manifest.files_of(STEP).items()})
 
@@ -110,7 +110,7 @@ class Lesson:
 
 def measure_phone(model: Path) -> None:
     """Report the size of a phone's download, and the time for ten photos in Chromium on one thread."""
-    folder = artifacts_for(model, FEWEST_THINGS)
+    folder = ensure_lesson_artifacts(model, FEWEST_THINGS)
     manifest = load_manifest(folder)
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as cases, tab(Path(cases)) as page:
         # A phone computes the features of each photo when it is taken.

@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import client_commands, running_system
@@ -82,7 +82,7 @@ async def run_once(bus: Bus, run: str, users: int, *, is_protected: bool) -> lis
         "training": {"select": "all"},
         "protection": is_protected and {"helpers": (OWN_HELPER, OTHER_HELPER), "force": True},
     }
-    await start_run(bus, run, run_of(settings, Path()).config, RunSources())
+    await start_run(bus, run, resolve_settings(settings, Path()).config, RunSources())
     await bus.publish(RoundStarted(run=run, round=1))
     events = []
     async with asyncio.timeout(RUN_S), bus.follow(events_of(run)) as items:

@@ -25,7 +25,7 @@ from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import SyntheticTrainer
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
@@ -66,7 +66,7 @@ async def cost(users: int, clients: int) -> Cost:
             "labelling": {"error_rate": 0.0},
             "quorum": {"deadline_s": RUN_S},
         }
-        config = run_of(settings, Path()).config
+        config = resolve_settings(settings, Path()).config
         await start_shared_run(bus, "scaling", config)
         # For each new model after the evaluation of the base model: CPU seconds by agent, and the time of the event.
         marks: list[tuple[dict[str, float], float]] = []

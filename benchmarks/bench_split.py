@@ -33,11 +33,11 @@ def vit_base_artifacts(mode: str) -> Path:
 
         from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.options import BuildOptions
-        from fedbus.artifacts.sources.image_classifier import BaseModel
+        from fedbus.artifacts.sources.image_classifier import ImageModel
 
         torch.manual_seed(0)
         half = (0.5, 0.5, 0.5)
-        base = BaseModel(ViTForImageClassification(ViTConfig(num_labels=1_000)), "vit-base-random", half, half)
+        base = ImageModel(ViTForImageClassification(ViTConfig(num_labels=1_000)), "vit-base-random", half, half)
         shutil.rmtree(directory, ignore_errors=True)
         build_artifacts(base, BuildOptions(mode), directory, command="python -m benchmarks.bench_split")
     return directory

@@ -21,13 +21,13 @@ from benchmarks.common import report
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Progress, SyntheticTrainer
-from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import user_name
 from fedbus.agents.tools.analysis.verify import verify_runs
 from fedbus.agents.tools.system.local_system import System, running_system
@@ -66,7 +66,7 @@ class TimedTrainer(SyntheticTrainer):
         super().__init__(objects)
         self._samples = samples
 
-    async def run(self, task: TaskAssigned, progress: Progress) -> Finished:
+    async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
         """Record the start time, and return an update immediately."""
         self._samples.begun[task.run, task.round, task.user] = datetime.now(UTC)
         return await super().run(task, progress)
@@ -156,7 +156,7 @@ async def load(clients: int, users: int, rounds: int, minutes: float) -> dict[st
                         "labelling": {"error_rate": 0.0},
                         "quorum": {"deadline_s": RUN_S},
                     }
-                    config = run_of(settings, Path()).config
+                    config = resolve_settings(settings, Path()).config
                     await start_shared_run(bus, run, config)
                     latencies += await finished_run(bus, run, samples)
                 seconds = time.monotonic() - began

@@ -15,7 +15,7 @@ from statistics import median
 from typing import Any
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
 from fedbus.agents.tools.system.client_mix import ClientMix
@@ -64,7 +64,7 @@ async def synthetic_run(clients: int, *, rounds: int, users: int) -> list[Stored
             async with Bus.connect(settings, name="bench", wait_s=10) as bus:
                 # FedAvg is the rule of the frameworks that fedbus is compared with.
                 chosen = {"users": users, "examples_per_user": 20, "rounds": rounds, "strategy": "fedavg"}
-                config = run_of(chosen, Path()).config
+                config = resolve_settings(chosen, Path()).config
                 await start_run(bus, "bench", config, RunSources())
                 await bus.publish(RoundStarted(run="bench", round=1))
                 async with asyncio.timeout(RUN_S), bus.follow(events_of("bench")) as items:

@@ -222,7 +222,7 @@ class NoWordsError(FedbusError):
     code = "no_words"
 
 
-def cannot_listen(host: str, port: int, error: OSError, *, hint: str) -> FedbusError:
+def listen_error(host: str, port: int, error: OSError, *, hint: str) -> FedbusError:
     """Return the error to raise after ``bind`` failed with ``error``; ``hint`` tells how to choose another port."""
     if isinstance(error, socket.gaierror) or error.errno == errno.EADDRNOTAVAIL:
         return HostUnusableError(

@@ -117,7 +117,9 @@ def as_classes(labels: Sequence[str], classes: Sequence[str]) -> list[str]:
     return [names.get(label, label) for label in labels]
 
 
-def unknown_classes(source: str, unknown: Sequence[str], classes: Sequence[str], how: str = "") -> PreparationError:
+def unknown_classes_error(
+    source: str, unknown: Sequence[str], classes: Sequence[str], how: str = ""
+) -> PreparationError:
     """Return the error for held-out examples whose classes no user has. `how` says how to leave them out."""
     return PreparationError(
         f"{source} has {listed(unknown)}, which no user has; the users have {listed(classes)}",

@@ -30,7 +30,7 @@ from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, is_none
 from fedbus.data.tables.schema import QuantityLabel, Scaling, TableSchema, schema_file
-from fedbus.data.user_dataset import BROKEN_TENSORS, FORMS, form_name
+from fedbus.data.user_dataset import FORMS, TENSOR_ERRORS, form_name
 
 MANIFEST_NAME = "manifest.json"
 USERS, HELD_OUT = "users", "held_out"
@@ -236,7 +236,7 @@ class Dataset:
 
     def _read(self, part: DatasetPart, form: ExampleFormat) -> NDArray[Any]:
         path = self.directory / part.path
-        with reading(path, DatasetError, OSError, *BROKEN_TENSORS, hint=_REBUILD_HINT), safe_open(path, "np") as stream:
+        with reading(path, DatasetError, OSError, *TENSOR_ERRORS, hint=_REBUILD_HINT), safe_open(path, "np") as stream:
             examples: NDArray[Any] = stream.get_tensor(form.name)
         if examples.dtype != form.dtype or examples.shape != (part.count, *form.shape):
             raise DatasetError(f"{path} has {examples.dtype} {examples.shape}, which does not match the manifest")

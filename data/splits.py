@@ -18,7 +18,7 @@ from fedbus.data.wording import Note, some_of
 
 MIN_USERS = 5
 """Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
-BY_CHANCE = 2
+TINY_CLASS_SIZE = 2
 """Largest number of examples of a class that a split may hold out completely, so that no user has any."""
 SMALL_CLASS_SHARE = 0.2
 """A class is small if it has less than this fraction of the examples of the most frequent class."""
@@ -133,7 +133,7 @@ def counts_of(owners: Iterable[Owner], labels: Iterable[str | None]) -> dict[Own
     """Count the examples of each owner by class. A few classes that are too small to be in both parts count as None."""
     labels = list(labels)
     totals = Counter(labels)
-    tiny = {label for label, count in totals.items() if count <= BY_CHANCE}
+    tiny = {label for label, count in totals.items() if count <= TINY_CLASS_SIZE}
     if 2 * sum(totals[label] for label in tiny) > len(labels):
         tiny = set()
     counts: defaultdict[Owner, Counts] = defaultdict(Counter)
@@ -176,7 +176,7 @@ def _keep_small_classes_in_proportion(held_out: list[int], training: list[int], 
     """
     totals, share = Counter(labels), len(held_out) / len(labels)
     limit = SMALL_CLASS_SHARE * max(totals.values())
-    small = [label for label, count in totals.items() if label is not None and BY_CHANCE < count < limit]
+    small = [label for label, count in totals.items() if label is not None and TINY_CLASS_SIZE < count < limit]
     found = Counter(labels[at] for at in held_out)
     surplus = {label: int(found[label] - share * totals[label]) for label in small}
     for part, other, sign in ((held_out, training, 1), (training, held_out, -1)):
@@ -200,7 +200,7 @@ def _add_missing_classes(part: list[int], other: list[int], labels: Sequence[str
         places[labels[at]].append(place)
     for place, at in enumerate(other):
         label = labels[at]
-        if label is None or label in places or totals[label] <= BY_CHANCE or totals[label] * share < 0.5:
+        if label is None or label in places or totals[label] <= TINY_CLASS_SIZE or totals[label] * share < 0.5:
             continue
         spare = [name for name in places if len(places[name]) > 1]
         if not spare:

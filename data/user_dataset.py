@@ -20,7 +20,7 @@ MAX_BYTES = 1 << 30
 """Maximum bytes of a user dataset."""
 MAX_CHANNELS = 4
 """Maximum number of colour channels of an image, including transparency."""
-BROKEN_TENSORS = (SafetensorError, ValueError, KeyError, TypeError, AttributeError)
+TENSOR_ERRORS = (SafetensorError, ValueError, KeyError, TypeError, AttributeError)
 """Exceptions of safetensors for malformed bytes, and for types that numpy lacks (bfloat16, float8)."""
 _LABELS = "labels"
 FORMS: dict[str, tuple[np.dtype[Any], int, str]] = {
@@ -67,7 +67,7 @@ def decode_examples(content: bytes, name: str | None = "images") -> tuple[NDArra
         raise UserDatasetError(f"a user dataset can have at most {MAX_BYTES} bytes, not {len(content)}")
     try:
         tensors = load(content)
-    except BROKEN_TENSORS as error:
+    except TENSOR_ERRORS as error:
         raise UserDatasetError(f"not a valid safetensors object: {error}") from error
     name = name or next((form for form in FORMS if form in tensors), "images")
     _check(name, tensors)

@@ -15,7 +15,7 @@ from fedbus.agents.core.client_protocol.error_codes import ERRORS, REPLACED
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
     PROTOCOL_VERSION,
-    WHOLE,
+    WHOLE_UPDATE_NUMBER,
     ClientMessage,
     ServerMessage,
     WholeUpdate,
@@ -45,7 +45,7 @@ from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_results import BINS, MOST_LISTED_USERS, UserSummary
 from fedbus.agents.gateway.client_paths import ClientInfo
 from fedbus.agents.runtime.photos import Photos
-from fedbus.agents.runtime.run_control.data_summary import SMALL, DataSummary
+from fedbus.agents.runtime.run_control.data_summary import SMALL_MODEL, DataSummary
 from fedbus.agents.tools.analysis.report.text import UNEVEN_RATIO
 from fedbus.agents.tools.dashboard.data_folder import ID, Entry
 from fedbus.agents.tools.dashboard.data_jobs import JobStatus
@@ -54,7 +54,7 @@ from fedbus.agents.tools.experiments.state_file import SweepState
 from fedbus.agents.tools.lesson import messages as lesson
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, STEP_VIT, TOKENIZER, VIT_PREFIX, ArtifactManifest
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.tokens import Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
@@ -105,9 +105,9 @@ MODULES = {
             "MAX_REASON": ("Most characters of a reason in a message.", get_args(ShortText)[1].max_length),
             "MAX_LOSSES": ("Most losses that a client reports for a task.", MAX_LOSSES),
             "CHUNK_HEADER_BYTES": ("Size of the header of a binary frame.", CHUNK_HEADER.size),
-            "WHOLE_UPDATE": ("Replaces the upload number in a frame with a whole update.", WHOLE),
+            "WHOLE_UPDATE": ("Replaces the upload number in a frame with a whole update.", WHOLE_UPDATE_NUMBER),
             "FROM_IMAGES": ("Seed of tasks in which an image always has the same augmented copies.", FROM_IMAGES),
-            "DEFAULT_KIND": ("The task type of a run whose settings do not name one.", DEFAULT_KIND),
+            "DEFAULT_KIND": ("The task type of a run whose settings do not name one.", DEFAULT_TASK_TYPE),
             "ORT_TRAINING": ("The set of files for the training build of onnxruntime.", ORT_TRAINING),
             "STEP": ("The set of files with a whole training step in standard operators.", STEP),
             "MAX_JOINED": ("Most repeated examples in one step.", MAX_JOINED),
@@ -210,7 +210,7 @@ MODULES = {
     "uploads": Module(
         "What the gateway reports about uploaded data.",
         constants={
-            "SMALL": ("Name of the small model that the gateway builds for photos.", SMALL),
+            "SMALL_MODEL": ("Name of the small model that the gateway builds for photos.", SMALL_MODEL),
             "NOT_WANTED": ("The reason for a column that the option `without` names.", NOT_WANTED),
         },
         reads=[Entry, JobStatus, DataSummary],
@@ -315,7 +315,7 @@ CHECKS = {
     "Manifest.files": "named(optional(Ref))",
     "Manifest.trainable": "withDefault(list(TrainableTensor), [])",
     "RunLine.is_protected": "withDefault(flag, false)",
-    "RunLine.kind": f"withDefault(text(), '{DEFAULT_KIND}')",
+    "RunLine.kind": f"withDefault(text(), '{DEFAULT_TASK_TYPE}')",
     "Score.loss": f"withDefault(real, {LARGEST_LOSS:_.0f})",
     # The page relies on more than these fields declare.
     **dict.fromkeys(("AugmentationSpec.cos", "AugmentationSpec.sin", "AugmentationSpec.inverse_scale"), _FIXED_POINT),

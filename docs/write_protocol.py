@@ -29,7 +29,7 @@ from fedbus.agents.core.client_protocol.task_scheduler import FIRST_SLOTS
 from fedbus.agents.core.learning.augment import augment, mix
 from fedbus.agents.core.learning.encodings import BLOCK, encode_update
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
-from fedbus.agents.core.privacy.client_rules import blank
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import SignedStatement, Statement, TaskProtection
 from fedbus.agents.core.schemas.results import UpdateMetrics
@@ -297,7 +297,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "augmentation": augmentation,
     "bound": bound,
     "protection": lambda: values(TaskProtection, SignedStatement, Statement),
-    "blank": lambda: json_block(blank(None).model_dump(exclude_defaults=True)),
+    "blank": lambda: json_block(blank_metrics(None).model_dump(exclude_defaults=True)),
     "protection-vectors": protection_vectors,
 }
 

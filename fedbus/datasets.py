@@ -11,10 +11,10 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
+from fedbus.agents.runtime.run_control.data_defaults import ensure_artifacts
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
-from fedbus.artifacts.manifest import SUGGESTED, load_manifest
+from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.dataset import USERS
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
@@ -24,7 +24,7 @@ from fedbus.data.wording import some_of
 if TYPE_CHECKING:
     from pandas import DataFrame
 
-_SHOWN = 12
+_SHOWN_NAMES = 12
 """Number of classes, and of columns that were left out, that are printed by name. ``Dataset.summary`` has more."""
 _INDENT = 10
 """Characters before the text of a printed line. The first line of each part has its name there."""
@@ -52,7 +52,7 @@ class SuggestedModel:
 
     def __repr__(self) -> str:
         manifest = load_manifest(self.folder, verify=False)
-        reason = manifest.base.get(SUGGESTED)
+        reason = manifest.base.get(SUGGESTED_KEY)
         described = f"{manifest.model.architecture} with {manifest.trainable_count:,} trained parameters"
         return f"{described}: {reason}" if reason else described
 
@@ -77,7 +77,7 @@ class Dataset:
         Raises:
             ExportError: PyTorch is not installed, or fedbus suggests no model for such data.
         """
-        return SuggestedModel(artifacts_for(self.folder / USERS, report=lambda line: None))
+        return SuggestedModel(ensure_artifacts(self.folder / USERS, report=lambda line: None))
 
     def __repr__(self) -> str:
         return "\n".join(_lines(self.summary))
@@ -162,14 +162,16 @@ def _lines(summary: DataSummary) -> Iterator[str]:
         yield _line("predicts", f"{predicted}{summary.quantity.low:g} to {summary.quantity.high:g}")
     elif summary.classes:
         counts = [f"{found.name} ({found.users + found.held_out:,})" for found in summary.classes]
-        yield _line("classes", predicted + some_of(counts, _SHOWN))
+        yield _line("classes", predicted + some_of(counts, _SHOWN_NAMES))
     else:
         yield _line("contains", summary.form)
     width = max((len(column.name) for column in summary.columns), default=0)
     for number, column in enumerate(summary.columns):
         yield _line("columns" if number == 0 else "", f"{column.name:<{width}}  {column.type:<9}  {column.content}")
     if summary.left_out:
-        yield _line("left out", some_of([f"{column.name} ({column.reason})" for column in summary.left_out], _SHOWN))
+        yield _line(
+            "left out", some_of([f"{column.name} ({column.reason})" for column in summary.left_out], _SHOWN_NAMES)
+        )
     if summary.skipped:
         reasons = [f"{skipped.source} ({skipped.reason})" for skipped in summary.skipped]
         yield _line(

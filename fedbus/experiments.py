@@ -245,7 +245,7 @@ def sweep(
         content = _shared(settings, data, model) if config is None else _with_names(config)
         planned = sweep_of(with_changes(content, changes), Path(), short=short, preparer=preparer)
     measure = choose_measure(planned.measures, [planned.runs], watch or _ignore)
-    progress = simulated_runs(planned.runs_by_seed, out, workers, watch)
+    progress = simulate_all(planned.runs_by_seed, out, workers, watch)
     return Sweep(SweepResults(planned, progress.scores, measure), progress.problems_by_name)
 
 
@@ -305,7 +305,7 @@ def compare(
         central=central,
         listener=PreparationListener(watch or _ignore),
     )
-    progress = simulated_runs(planned.runs, out, workers, watch, planned.earlier_folders)
+    progress = simulate_all(planned.runs, out, workers, watch, planned.earlier_folders)
     result = replace(planned, scores=progress.scores, detect=detect)
     if not result.pairs:
         raise RunFailedError("; a run failed: ".join([result.why_no_pairs, *progress.problems.values()][:2]))
@@ -354,11 +354,11 @@ def cross_validate(
     with prepared_run(config, settings, data, model) as file, temporary_folder("folds") as folder:
         planned = plan_folds(file, folds, folder, speed=speed, central=central)
         choose_measure(wanted or [FINAL], [runs_of(planned)], watch or _ignore)
-        progress = simulated_runs(runs_of(planned), out, workers, watch)
+        progress = simulate_all(runs_of(planned), out, workers, watch)
     return CrossValidation(FoldResults(planned, progress.scores, wanted), progress.problems_by_name)
 
 
-def simulated_runs(
+def simulate_all(
     runs: Sequence[PlannedRun],
     out: str | os.PathLike[str] | None,
     workers: int | None,

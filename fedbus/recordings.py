@@ -29,7 +29,7 @@ class Recording:
         name: Name of the run.
     """
 
-    def __init__(self, recorded: files.Recording) -> None:
+    def __init__(self, recorded: files.RecordingContent) -> None:
         self.name = recorded.run
         self._recorded = recorded
 

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
-from fedbus.agents.runtime.run_control.run_file import RunFile, config_names
+from fedbus.agents.runtime.run_control.run_file import PreparedRun, config_names
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.raw_sources import is_raw
@@ -52,7 +52,7 @@ Settings = Mapping[str, Any] | str | os.PathLike[str] | RunConfig
 @contextmanager
 def prepared_run(
     config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts
-) -> Iterator[RunFile]:
+) -> Iterator[PreparedRun]:
     """Prepare the run for the arguments of a function such as ``fedbus.simulate``. Its files last for the block.
 
     Args:
@@ -67,7 +67,7 @@ def prepared_run(
     if not isinstance(chosen, Mapping) and (data is not None or model is not None):
         raise TypeError("pass data and model with single settings, not with a whole config")
     if isinstance(chosen, RunConfig):
-        yield RunFile(chosen, RunSources())
+        yield PreparedRun(chosen, RunSources())
         return
     request = request_of(chosen, data, model) if isinstance(chosen, Mapping) else RunRequest.from_file(Path(chosen))
     # Raw data take long, and the program sees in no other way how they were read.

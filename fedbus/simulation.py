@@ -20,7 +20,7 @@ from fedbus.agents.tools.analysis.tables import TableName, results_table
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.custom_training import TrainUser
 from fedbus.agents.tools.simulation.devices import Fleet
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, run_to_end
 from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
 from fedbus.bus.recording import files
 from fedbus.bus.recording.lines import Include
@@ -59,7 +59,7 @@ class Simulation:
     def recording(self) -> Recording:
         """The run as a recording in memory."""
         include: Include = "all" if self._has_updates else "summary"
-        return Recording(files.Recording(self.name, include, list(self._bus.log), self._bus.objects.contents))
+        return Recording(files.RecordingContent(self.name, include, list(self._bus.log), self._bus.objects.contents))
 
     def events(self, since: int = 1) -> Iterator[Event]:
         """Return the events in order, starting at this sequence."""
@@ -83,7 +83,9 @@ class Simulation:
         if name != "user_results":
             return self.recording.table(name)
         # The events of a run have no predictions of its last model, or of personal models.
-        return as_frame(results_table(complete(measure_users(self._bus, list(self._bus.log), alone=False, workers=1))))
+        return as_frame(
+            results_table(run_to_end(measure_users(self._bus, list(self._bus.log), alone=False, workers=1)))
+        )
 
     def record(self, path: str | os.PathLike[str]) -> Recording:
         """Write the run to a file ``NAME.jsonl`` or ``NAME.jsonl.gz``.
@@ -95,7 +97,7 @@ class Simulation:
             RecordingNameError: The file name has another extension.
         """
         include: RecordedObjects = "replay" if self._has_updates else "summary"
-        complete(record_run(self._bus, self.name, Path(path), include=include))
+        run_to_end(record_run(self._bus, self.name, Path(path), include=include))
         return self.recording
 
     def replay(self) -> Replay:

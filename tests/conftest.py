@@ -24,7 +24,7 @@ from fedbus.artifacts.engines import why_no_training_build
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.process.garbage import THRESHOLD
-from fedbus.bus.recording.files import Recording, load_recording
+from fedbus.bus.recording.files import RecordingContent, load_recording
 from tests.matrix import mark_further_cases
 
 # Several test processes share the CPUs. OpenMP threads that wait by spinning would slow down all of them.
@@ -173,7 +173,7 @@ def built_once(tmp_path_factory: pytest.TempPathFactory) -> BuiltOnce:
 
 
 @pytest.fixture
-def recorded_run() -> Recording:
+def recorded_run() -> RecordingContent:
     """A small recorded run, with its events and the objects that a replay needs."""
     return load_recording(SMALL_RUN)
 

@@ -10,13 +10,13 @@ import pytest
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.exports.exporter import Exporter, exporter, settled
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 
 foreign = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 """Ignores warnings of trackers' own code."""
 
 
-def view_of(recording: Recording, run: str, later: timedelta = timedelta()) -> RunView:
+def view_of(recording: RecordingContent, run: str, later: timedelta = timedelta()) -> RunView:
     """The finished run as ``run``, begun ``later`` than it was."""
     view = RunView(run)
     for stored in recording.events:

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.run_file import RunFile, run_of_choices
+from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
 from fedbus.agents.tools.cli.options import given_options
 from fedbus.agents.tools.cli.run_options import print_defaults, request_of
 from fedbus.agents.tools.starting.preparer import RunPreparer, convert_counts
@@ -17,15 +17,15 @@ from fedbus.run_settings import prepared_run
 def config_of_options(**options: Any) -> RunConfig:
     """Return the config for these options, which are named with underscores. The data need not exist."""
     assert len(given_options(options)) == len(options), "an option does not exist"
-    run = run_of_choices(convert_counts(request_of(options).settings))
+    run = resolve_choices(convert_counts(request_of(options).settings))
     print_defaults(run)
     return run.config
 
 
-def run_in_file(path: Path, say=lambda line: None) -> RunFile:
+def run_in_file(path: Path, say=lambda line: None) -> PreparedRun:
     return RunPreparer(PreparationListener(say)).prepare(RunRequest.from_file(path))
 
 
-def run_in_python(data=None, model=None, **settings: Any) -> RunFile:
+def run_in_python(data=None, model=None, **settings: Any) -> PreparedRun:
     with prepared_run(None, settings, data, model) as run:
         return run

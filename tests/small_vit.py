@@ -12,7 +12,7 @@ from transformers import ViTForImageClassification
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.sources.image_classifier import BaseModel
+from fedbus.artifacts.sources.image_classifier import ImageModel
 from tests.conftest import BuiltOnce
 from tests.unit.artifacts.conftest import tiny_model
 
@@ -32,7 +32,7 @@ def small_vit() -> ViTForImageClassification:
 
 
 def small_vit_artifacts(built_once: BuiltOnce) -> Path:
-    base = BaseModel(small_vit(), "small", (0.5, 0.5, 0.5), (0.5, 0.5, 0.5), "MIT")
+    base = ImageModel(small_vit(), "small", (0.5, 0.5, 0.5), (0.5, 0.5, 0.5), "MIT")
     options = BuildOptions("head", backbone_dtype="int8", engines=(STEP,))
     return built_once("small-vit", lambda folder: build_artifacts(base, options, folder, command="test"))
 

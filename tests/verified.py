@@ -6,10 +6,10 @@ from collections.abc import Iterable
 
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.tools.analysis.verify import Problem, verify_recording
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 
 
 def problems_of(events: Iterable[Stored], objects: dict[str, bytes]) -> list[Problem]:
     """Return the problems of a run whose updates and models are all in ``objects``."""
-    return without_waiting(verify_recording(Recording("run", "replay", list(events), objects))).problems
+    return without_waiting(verify_recording(RecordingContent("run", "replay", list(events), objects))).problems

@@ -33,7 +33,7 @@ from fedbus.agents.runtime.metric_values import MetricValue, RoundStatus, round_
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.objects.store import SHORT, ObjectStore
+from fedbus.bus.objects.store import SHORT_BYTES, ObjectStore
 from fedbus.bus.process.batches import in_batches
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import background, gather_or_cancel
@@ -308,7 +308,7 @@ async def fetch_in_order(
 @contextlib.asynccontextmanager
 async def _fetch_batch(objects: ObjectStore, batch: Sequence[PendingUpdate]) -> AsyncIterator[Sequence[FetchedUpdate]]:
     refs = [pending.update.update for pending in batch]
-    if all(ref.size <= SHORT for ref in refs):
+    if all(ref.size <= SHORT_BYTES for ref in refs):
         # The object store can read many objects of at most SHORT bytes with few requests.
         yield [FetchedUpdate(*pair) for pair in zip(batch, await objects.get_all(refs), strict=True)]
         return

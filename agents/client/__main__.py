@@ -20,7 +20,7 @@ from fedbus.agents.runtime.settings import ProcessSettings, warn_of_misspelled
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import configure
-from fedbus.bus.process.tasks import GONE_S, set_by_signals, until
+from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
 
 log = logging.getLogger(__name__)
 
@@ -51,8 +51,8 @@ async def _run(arguments: argparse.Namespace) -> None:
             else EngineTrainer(objects, engine=arguments.engine, threads=arguments.threads, policy=policy)
         )
         log.info("engine: %s", trainer.engine)
-        with set_by_signals(stop, gone_s=GONE_S):
-            await until(stop, work(trainer))
+        with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
+            await run_until(stop, work(trainer))
     finally:
         await objects.close()
 

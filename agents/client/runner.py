@@ -40,7 +40,7 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
-from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS
 from fedbus.agents.runtime.address import TRYING_AGAIN, Address, why_unreachable
@@ -84,7 +84,7 @@ class Work:
     assignment: Assignment
     revoked: bool = False
     trained: bool = False
-    finished: Finished | None = None
+    finished: TaskUpload | None = None
     prepared: bool = False
     uploading: bool = False
 
@@ -387,7 +387,7 @@ class Client:
                     await upload
             await self._to_upload.wait()
 
-    async def _upload(self, socket: ClientConnection, work: Work, finished: Finished) -> None:
+    async def _upload(self, socket: ClientConnection, work: Work, finished: TaskUpload) -> None:
         lease = work.assignment.lease
         answer = await self._uploader.upload(
             socket, lease, finished, chunk_bytes=self._chunk_bytes, is_revoked=lambda: work.revoked

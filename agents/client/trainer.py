@@ -26,7 +26,7 @@ from fedbus.agents.core.learning.selection import account
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, TaskResult, run_task
 from fedbus.agents.core.learning.task_types import check_task_type, open_task_type
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
-from fedbus.agents.core.privacy.client_uploads import Finished, RoundUploads, uploads_for
+from fedbus.agents.core.privacy.client_uploads import RoundUploads, TaskUpload, uploads_for
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
@@ -50,9 +50,9 @@ SPEED_TEST_MODEL = (
     "CIACQgQKABAN"
 )
 """ONNX model of ``y = x·w·w·w·w`` in base64, written by tests/vectors/make_vectors.py."""
-SIZE = 256
+MATRIX_SIZE = 256
 """Rows and columns of the matrices."""
-_FLOP = 4 * 2 * SIZE**3
+_FLOP = 4 * 2 * MATRIX_SIZE**3
 """Floating-point operations of one run: four products, with a multiplication and an addition for each term."""
 _WINDOW_S = 0.1
 """Seconds to measure. This is enough for several runs, and hardly delays a client that starts."""
@@ -86,7 +86,7 @@ class Trainer(Protocol):
     async def prepare(self, task: TaskAssigned) -> None:
         """Download the objects of a task before its turn."""
 
-    async def run(self, task: TaskAssigned, progress: Progress) -> Finished:
+    async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
         """Train a task, and call ``progress`` meanwhile.
 
         Raises:
@@ -108,7 +108,7 @@ class _BaseTrainer(ABC):
         """Add the object to the cache."""
         self._objects.keep(data)
 
-    async def run(self, task: TaskAssigned, progress: Progress) -> Finished:
+    async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
         """Train a task, see ``Trainer.run``. The round's rules decide which details leave the client."""
         began = time.monotonic()
         uploads = await self._round(task)
@@ -123,7 +123,7 @@ class _BaseTrainer(ABC):
             raise public from None
 
     @abstractmethod
-    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> Finished:
+    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> TaskUpload:
         """Train a task that began at this time of ``time.monotonic``."""
 
     async def _round(self, task: TaskAssigned) -> RoundUploads:
@@ -171,7 +171,7 @@ class EngineTrainer(_BaseTrainer):
         refs = (spec.base_model, task.shard, spec.control, task.state)
         await gather_or_cancel([self._objects.get(ref) for ref in refs if ref is not None])
 
-    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> Finished:
+    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> TaskUpload:
         spec = uploads.spec
         check_task_type(spec.kind)
         manifest, engine = await self._open(spec)
@@ -188,7 +188,7 @@ class EngineTrainer(_BaseTrainer):
         def is_over(trained: int) -> bool:
             return time.monotonic() - began >= limit_s
 
-        def work() -> Finished:
+        def work() -> TaskUpload:
             with self._engine_lock:
                 started = time.monotonic()
                 inputs = TaskInputs(task, spec, examples, base, is_over, vectors)
@@ -249,7 +249,7 @@ class SyntheticTrainer(_BaseTrainer):
         """Download the settings of the task's round, from which the size of the update follows."""
         await self._round(task)
 
-    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> Finished:
+    async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> TaskUpload:
         """Return an update of zeros, with metrics as if every prediction were right."""
         spec = uploads.spec
         zeros = np.zeros(spec.base_model.size // 4, "<u4")
@@ -279,7 +279,10 @@ def measure_gflops(threads: int) -> float:
     options.intra_op_num_threads = threads
     options.inter_op_num_threads = 1
     session = InferenceSession(base64.b64decode(SPEED_TEST_MODEL), options)
-    feeds = {"x": np.ones((SIZE, SIZE), np.float32), "w": np.full((SIZE, SIZE), 1 / SIZE, np.float32)}
+    feeds = {
+        "x": np.ones((MATRIX_SIZE, MATRIX_SIZE), np.float32),
+        "w": np.full((MATRIX_SIZE, MATRIX_SIZE), 1 / MATRIX_SIZE, np.float32),
+    }
     session.run(None, feeds)
     began, runs, elapsed = time.perf_counter(), 0, 0.0
     while elapsed < _WINDOW_S:

@@ -22,7 +22,7 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_chunk,
     encode_whole,
 )
-from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.bus.process.crash_points import crash_point
 
 CHUNK_WINDOW = 4
@@ -51,7 +51,7 @@ class Uploader:
         self,
         socket: ClientConnection,
         lease: str,
-        finished: Finished,
+        finished: TaskUpload,
         *,
         chunk_bytes: int,
         is_revoked: Callable[[], bool],
@@ -112,7 +112,7 @@ async def _next(answers: asyncio.Queue[ServerMessage]) -> ServerMessage:
         return await answers.get()
 
 
-def _progress(lease: str, finished: Finished) -> ProgressMessage:
+def _progress(lease: str, finished: TaskUpload) -> ProgressMessage:
     """Return the report that a trained task is being uploaded."""
     metrics = finished.metrics
     return ProgressMessage(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from fedbus.agents.core.rounds.open_runs import over, unknown
+from fedbus.agents.core.rounds.open_runs import finished_run_sentence, unknown_run_sentence
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.schemas.events import (
     RoundStarted,
@@ -43,7 +43,7 @@ class RoundRequests:
                 self._unexplained.setdefault(data.run, []).append(stored)
         elif isinstance(data, RunFinished):
             if state is not None:
-                self.finished[data.run] = over(data.run, data)
+                self.finished[data.run] = finished_run_sentence(data.run, data)
             else:
                 # The run began before the first event that this agent reads. It was still open when the requests
                 # came, so they are valid.
@@ -64,4 +64,8 @@ class RoundRequests:
     async def _explain_unknown(self, run: str) -> str:
         """Return why a run has no more rounds: it finished before this agent started, or does not exist."""
         ended = await self._bus.find(events_of_type(RunFinished.TYPE, run))
-        return over(run, ended.event.data) if ended and isinstance(ended.event.data, RunFinished) else unknown(run)
+        return (
+            finished_run_sentence(run, ended.event.data)
+            if ended and isinstance(ended.event.data, RunFinished)
+            else unknown_run_sentence(run)
+        )

@@ -25,7 +25,7 @@ from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptE
 from fedbus.bus.interface import put_document
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.files import temporary_folder
-from fedbus.bus.process.tasks import until
+from fedbus.bus.process.tasks import run_until
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, events_of_type
@@ -221,4 +221,4 @@ async def serve(bus: Bus, stop: asyncio.Event) -> None:
                 attempts=ATTEMPTS,
                 on_dead_letter=evaluator.give_up,
             )
-            await until(stop, working)
+            await run_until(stop, working)

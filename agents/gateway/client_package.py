@@ -20,7 +20,7 @@ NAME = "fedbus-client"
 MANIFEST = "package.json"
 FOLDER = "package"
 """The folder in the built dashboard. npm expects the same name in a tarball."""
-MODIFIED = 499_162_500
+MODIFIED_TIME = 499_162_500
 """The time of every file in the tarball. ``npm pack`` uses it too, because some tools reject the time 0."""
 
 
@@ -90,6 +90,6 @@ class ClientPackage:
         ):
             for name, data in sorted(self.contents().items()):
                 entry = tarfile.TarInfo(f"{FOLDER}/{name}")
-                entry.size, entry.mtime = len(data), MODIFIED
+                entry.size, entry.mtime = len(data), MODIFIED_TIME
                 archive.addfile(entry, io.BytesIO(data))
         return packed.getvalue()

@@ -17,7 +17,7 @@ from fedbus.agents.gateway.cross_origin import OriginRule
 from fedbus.bus.schemas.values import Frozen
 
 _TARBALL = re.compile(rf"/{NAME}(-[^/]+)?\.tgz")
-INFO = "/client.json"
+INFO_PATH = "/client.json"
 
 
 class ClientInfo(Frozen):
@@ -37,14 +37,14 @@ class ClientPaths:
         self._package = package
         self._origins = origins
         self._version = version("fedbus")
-        self._public = {INFO, *(f"/{name}{zipped}" for name in package.files for zipped in ("", ".gz"))}
+        self._public = {INFO_PATH, *(f"/{name}{zipped}" for name in package.files for zipped in ("", ".gz"))}
         self._packing = asyncio.Lock()
         self._packed: bytes | None = None
 
     def routes(self) -> list[Route]:
         """Return the routes. The package's single files are among those of the dashboard."""
         return [
-            Route(INFO, self._info),
+            Route(INFO_PATH, self._info),
             Route(f"/{NAME}.tgz", self._redirect),
             Route(f"/{NAME}-{{version}}.tgz", self._tarball),
         ]

@@ -20,7 +20,7 @@ from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
 from fedbus.agents.gateway.spool import MAX_IN_MEMORY, Spool
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, ObjectCorruptError
-from fedbus.bus.objects.store import SHORT
+from fedbus.bus.objects.store import SHORT_BYTES
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.values import Ref
 
@@ -50,7 +50,7 @@ class CommitPipeline:
     """Performs each ``CommitUpdate`` in three stages: check, store and publish.
 
     Each stage works on a batch of updates while its next batch fills, so the cost per update falls under load. An
-    update of more than ``SHORT`` bytes (512 KiB) is checked and stored alone, so that it does not delay others.
+    update of more than ``SHORT_BYTES`` bytes (512 KiB) is checked and stored alone, so that it does not delay others.
 
     Args:
         start: starts a coroutine as a background task.
@@ -78,7 +78,7 @@ class CommitPipeline:
         self._add(self._check, _Commit(effect))
 
     def _add(self, stage: _Stage, commit: _Commit) -> None:
-        if commit.size > SHORT and stage != self._publish:
+        if commit.size > SHORT_BYTES and stage != self._publish:
             self._start(stage([commit]))
         elif stage in self._waiting:
             self._waiting[stage].append(commit)
@@ -122,7 +122,7 @@ class CommitPipeline:
     async def _store(self, batch: Sequence[_Commit]) -> None:
         """Store the updates and the states of their users. An update with a wrong digest gets no reference."""
         try:
-            await (self._store_large(batch[0]) if batch[0].size > SHORT else self._store_small(batch))
+            await (self._store_large(batch[0]) if batch[0].size > SHORT_BYTES else self._store_small(batch))
         except Exception as error:
             self._fail(batch, error)
             return

@@ -53,13 +53,13 @@ PREFETCH_S = 0.5
 MIN_PENDING_TASKS = 64_000
 """Unacknowledged tasks that the broker allows at least. The tasks of other runs that the gateway passes over for a
 client count too, and the broker delivers no new task at this number."""
-CAPACITY = 256
+OUTBOX_CAPACITY = 256
 """Maximum number of messages that wait for one client: four for each of the 64 tasks that it may have. The four are the
 assignment and up to three objects."""
 
 
 class Outbox:
-    """The messages to one client, in order. The client is disconnected when more than ``CAPACITY`` wait."""
+    """The messages to one client, in order. The client is disconnected when more than ``OUTBOX_CAPACITY`` wait."""
 
     def __init__(self) -> None:
         self._waiting: deque[Frozen | bytes] = deque()
@@ -68,7 +68,7 @@ class Outbox:
 
     def send(self, message: Frozen | bytes) -> bool:
         """Queue a message or an object; return False if the client is disconnected because it does not read."""
-        if full := len(self._waiting) >= CAPACITY:
+        if full := len(self._waiting) >= OUTBOX_CAPACITY:
             self._waiting.clear()
             self.close(NOT_READING)
         self._waiting.append(message)
@@ -194,7 +194,7 @@ class CoreDriver:
         """
         await self._wait_until(lambda: self.runs.sequence >= sequence, within_s)
 
-    async def recalled(self) -> None:
+    async def wait_for_recall(self) -> None:
         """Wait until finished runs have been read, too.
 
         Raises:

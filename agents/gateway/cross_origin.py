@@ -15,7 +15,7 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fedbus.agents.gateway.origins import EVERY
+from fedbus.agents.gateway.origins import EVERY_ORIGIN
 from fedbus.bus.process.logs import escaped
 
 log = logging.getLogger(__name__)
@@ -53,7 +53,7 @@ class OriginRule:
         origin, host = headers.get("origin"), headers.get("host")
         if origin is None or origin in (f"http://{host}", f"https://{host}"):
             return True
-        if origin in self._listed or (EVERY in self._listed and not self._is_open()):
+        if origin in self._listed or (EVERY_ORIGIN in self._listed and not self._is_open()):
             return True
         # A refused page tries again and again.
         if origin != self._last_refused:
@@ -64,7 +64,7 @@ class OriginRule:
     @property
     def reason(self) -> str:
         """Why the gateway refuses an origin, and what its operator can do."""
-        if EVERY in self._listed:
+        if EVERY_ORIGIN in self._listed:
             return (
                 "FEDBUS_GATEWAY_ORIGINS=* has no effect while clients need no token; "
                 "run `fedbus token create --role train`, or list the origin"

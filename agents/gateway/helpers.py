@@ -32,12 +32,12 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS, HelpedRuns
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.request_body import OrderError, read_bytes
+from fedbus.agents.gateway.request_body import InvalidRequestError, read_bytes
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import until
+from fedbus.bus.process.tasks import run_until
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, filter_of
@@ -76,7 +76,7 @@ def for_helper(handler: Handler) -> Handler:
             return await handler(request)
         except FedbusError as error:
             # A helper repeats its message after 503, and gives up after the other two.
-            is_invalid = isinstance(error, HelperMessageError | StatementError | OrderError)
+            is_invalid = isinstance(error, HelperMessageError | StatementError | InvalidRequestError)
             status = 409 if isinstance(error, ConflictingEventError) else 400 if is_invalid else 503
             hint = f" ({error.hint})" if error.hint and status == 503 else ""
             return PlainTextResponse(f"{error.message}{hint} [{error.code}]\n", status)
@@ -103,7 +103,7 @@ class HelperPaths:
 
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WAIT_S):
-                await until(self._stop, changed())
+                await run_until(self._stop, changed())
         if self._stop.is_set():
             return PlainTextResponse("the gateway is stopping\n", 503)
         return Response(listed().model_dump_json(), media_type=JSON_TYPE)

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from weakref import WeakValueDictionary
 
 from fedbus.bus.errors import FedbusError, ObjectTimeoutError
-from fedbus.bus.objects.store import SHORT, ObjectStore
+from fedbus.bus.objects.store import SHORT_BYTES, ObjectStore
 from fedbus.bus.schemas.values import Ref
 
 MAX_OBJECT_BYTES = 1 << 20
@@ -45,11 +45,11 @@ class ObjectCache:
             return self._cached[ref.sha256][1]
 
     async def prefetch(self, refs: Iterable[Ref]) -> None:
-        """Load the objects that have at most ``SHORT`` bytes (512 KiB) and are not at an edge site.
+        """Load the objects that have at most ``SHORT_BYTES`` bytes (512 KiB) and are not at an edge site.
 
         Errors are ignored here, and raised by a later ``get``.
         """
-        small = {ref.sha256: ref for ref in refs if ref.size <= SHORT and not ref.site}
+        small = {ref.sha256: ref for ref in refs if ref.size <= SHORT_BYTES and not ref.site}
         missing = [ref for sha256, ref in small.items() if sha256 not in self._cached]
         if not missing:
             return

@@ -16,7 +16,7 @@ from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import LAG_S, CoreDriver
 from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
-from fedbus.agents.gateway.run_objects import RunObjects
+from fedbus.agents.gateway.run_objects import ObjectsByRun
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
 
@@ -57,11 +57,11 @@ def parse_range(header: str | None, size: int) -> tuple[int, int] | None:
     return start, end
 
 
-class Objects:
+class ObjectPaths:
     """The endpoint ``GET /objects/<sha256>``.
 
     Objects that clients may not read, such as held-out examples, get the same response as missing objects. For a token
-    for one run, these are also all objects that ``RunObjects`` does not list.
+    for one run, these are also all objects that ``ObjectsByRun`` does not list.
     """
 
     def __init__(self, driver: CoreDriver) -> None:
@@ -70,7 +70,7 @@ class Objects:
         self._location = driver.location
         self._refs: OrderedDict[str, Ref] = OrderedDict()
         self._cache = driver.object_cache
-        self._of_runs = RunObjects(driver.bus)
+        self._of_runs = ObjectsByRun(driver.bus)
         self.served_bytes = 0
 
     async def __call__(self, request: Request) -> Response:
@@ -107,7 +107,7 @@ class Objects:
                     return True
         if self._driver.runs.is_secret(sha256) is None:
             # No open run needs the object. Whether it is secret depends on finished runs.
-            await self._driver.recalled()
+            await self._driver.wait_for_recall()
         return bool(self._driver.runs.is_secret(sha256))
 
     async def _find(self, sha256: str) -> Ref | None:

@@ -12,9 +12,9 @@ from urllib.parse import urlsplit
 from fedbus.agents.runtime.machine import is_loopback
 
 log = logging.getLogger(__name__)
-EVERY = "*"
+EVERY_ORIGIN = "*"
 """Stands for all origins."""
-OPAQUE = "null"
+OPAQUE_ORIGIN = "null"
 """The origin of local files, and of sandboxed frames in any page."""
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _NO_PAGES = ("ws", "wss", "file")
@@ -42,9 +42,9 @@ def as_origin(text: str) -> str:
         ValueError: no page can have this address.
     """
     text = text.strip()
-    if text in (EVERY, OPAQUE):
+    if text in (EVERY_ORIGIN, OPAQUE_ORIGIN):
         return text
-    if EVERY in text.split("://", 1)[-1].partition("/")[0]:
+    if EVERY_ORIGIN in text.split("://", 1)[-1].partition("/")[0]:
         raise ValueError(f"{text!r} is a pattern; list each origin, or write * alone for all")
     with contextlib.suppress(ValueError):
         address = urlsplit(text if "://" in text else f"//{text}")

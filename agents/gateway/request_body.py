@@ -17,7 +17,7 @@ MAX_BODY = 64 << 10
 """Maximum bytes of a request. The longest one, a form with every field filled in, has a quarter of that."""
 
 
-class OrderError(FedbusError):
+class InvalidRequestError(FedbusError):
     """A request of an administrator or a helper is invalid."""
 
     code = "order"
@@ -36,13 +36,13 @@ async def read_body(request: Request, model: type[T]) -> T:
     """Parse the JSON body of a request.
 
     Raises:
-        OrderError: the content type is not JSON, or the body is invalid or has more than ``MAX_BODY`` bytes.
+        InvalidRequestError: the content type is not JSON, or the body is invalid or has more than ``MAX_BODY`` bytes.
     """
     body = await read_bytes(request, "application/json", MAX_BODY)
     try:
         return model.model_validate_json(body)
     except ValidationError as error:
-        raise OrderError(describe_error(error)) from None
+        raise InvalidRequestError(describe_error(error)) from None
 
 
 async def read_bytes(request: Request, content_type: str, limit: int) -> bytes:
@@ -52,15 +52,15 @@ async def read_bytes(request: Request, content_type: str, limit: int) -> bytes:
     browser first asks the gateway for permission (CORS), which it never gives.
 
     Raises:
-        OrderError: the request has another content type, or none, or its body is too large.
+        InvalidRequestError: the request has another content type, or none, or its body is too large.
     """
     if request.headers.get("content-type", "").partition(";")[0].strip() != content_type:
-        raise OrderError(f"the request needs the header Content-Type: {content_type}")
+        raise InvalidRequestError(f"the request needs the header Content-Type: {content_type}")
     body = bytearray()
     async for part in request.stream():
         body += part
         if len(body) > limit:
-            raise OrderError(f"a request may have at most {limit} bytes")
+            raise InvalidRequestError(f"a request may have at most {limit} bytes")
     return bytes(body)
 
 

@@ -76,4 +76,4 @@ class RunDocuments:
                 runs.recall(stored)
             # There may be thousands of runs. Let the event loop serve clients in between.
             await asyncio.sleep(0)
-        runs.recalled()
+        runs.finish_recall()

@@ -45,7 +45,7 @@ class _Index:
         return sha256 in self.digests or sha256 in self.states.values()
 
 
-class RunObjects:
+class ObjectsByRun:
     """The artifacts, models, specs, examples and evaluations of runs, and the states that their latest tasks need.
 
     Updates and the sums of masks are left out, because visitors train on private examples. So is everything that

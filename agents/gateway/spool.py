@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 MAX_IN_MEMORY = 1 << 20
 """Bytes of the largest update that is read into memory. Larger ones are mapped, so that the system can free their
 memory at any time."""
-_INLINE = 1 << 16
+_INLINE_BYTES = 1 << 16
 """Bytes of the largest chunk that is written without a thread. Handing it to one would take longer than the write."""
 _LEASE = re.compile(r"[^.]+\.\d+\.[^.]+\.\d+(\.[0-9a-f]+)?")
 
@@ -88,7 +88,7 @@ class Spool:
     async def write(self, upload: Upload, offset: int, chunk: memoryview) -> int | OSError:
         """Write a chunk and return the offset after it, or the error of the disk."""
         try:
-            if len(chunk) <= _INLINE:
+            if len(chunk) <= _INLINE_BYTES:
                 _write(self._files[upload], offset, chunk)
             else:
                 await asyncio.to_thread(_write, self._files[upload], offset, chunk)

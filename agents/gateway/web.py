@@ -30,7 +30,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.cross_origin import METHODS, PUBLIC_HEADERS, CrossOrigin, OriginRule, is_preflight
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
-from fedbus.agents.gateway.objects import Objects
+from fedbus.agents.gateway.objects import ObjectPaths
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.request_body import Handler
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -42,14 +42,14 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped
 
 log = logging.getLogger(__name__)
-CLOSE = {"Connection": "close"}
-SHOWN_HOST = 100
+CLOSE_HEADERS = {"Connection": "close"}
+SHOWN_HOST_CHARACTERS = 100
 """Characters of a refused host in the response and the log: any client can send a long one."""
-_PLAIN_NAME = re.compile(rf"[a-z0-9_][a-z0-9_.-]{{0,{SHOWN_HOST - 1}}}")
+_PLAIN_NAME = re.compile(rf"[a-z0-9_][a-z0-9_.-]{{0,{SHOWN_HOST_CHARACTERS - 1}}}")
 """A name that an operator can paste into a shell: none of its characters has a meaning there."""
-HASHED = "assets"
+HASHED_FOLDER = "assets"
 """The folder of files whose names contain a hash of their content, so that browsers can keep them."""
-NOT_BUILT = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
+NOT_BUILT_PAGE = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
 <h1>The dashboard is not built</h1>
 <p>The gateway works and native clients can train, but there is no dashboard in {directory}.</p>
 <p>Build it: <code>npm ci &amp;&amp; npm run build</code> in <code>browser_client/</code>,
@@ -108,7 +108,9 @@ class HostGuard:
         headers = Headers(scope=scope)
         if scope["type"] == "http" and "content-length" in headers and "transfer-encoding" in headers:
             # Such a request can smuggle a second one past a proxy (RFC 9112, section 6.1).
-            refused = PlainTextResponse("send either Content-Length or Transfer-Encoding, not both\n", 400, CLOSE)
+            refused = PlainTextResponse(
+                "send either Content-Length or Transfer-Encoding, not both\n", 400, CLOSE_HEADERS
+            )
             await refused(scope, receive, send)
             return
         try:
@@ -124,7 +126,7 @@ class HostGuard:
                 return
             # The connection is closed, because its next bytes may be an unread body or data for a CONNECT tunnel.
             response = PlainTextResponse(
-                f"this path supports only {', '.join(methods)}\n", 405, {"Allow": ", ".join(methods)} | CLOSE
+                f"this path supports only {', '.join(methods)}\n", 405, {"Allow": ", ".join(methods)} | CLOSE_HEADERS
             )
         await response(scope, receive, send)
 
@@ -138,7 +140,7 @@ class HostGuard:
             return
         name = _host_name(hosts[0])
         if len(hosts) > 1 or not (name in self._names or _is_address(name) or not self._is_open()):
-            shown = f"{hosts[0][:SHOWN_HOST]!r}{'…' if len(hosts[0]) > SHOWN_HOST else ''}"
+            shown = f"{hosts[0][:SHOWN_HOST_CHARACTERS]!r}{'…' if len(hosts[0]) > SHOWN_HOST_CHARACTERS else ''}"
             raise HostRefusedError(f"this gateway does not serve the host name {shown}", hint=_how_to_serve(name))
 
 
@@ -194,7 +196,7 @@ class DashboardFiles(StaticFiles):
 
     @staticmethod
     def _cached(response: Response, path: Path) -> Response:
-        if path.parent.name == HASHED:
+        if path.parent.name == HASHED_FOLDER:
             response.headers["Cache-Control"] = "public, max-age=31536000, immutable"
         return response
 
@@ -228,7 +230,7 @@ class WithHeaders:
         await self._app(scope, receive, with_headers if scope["type"] == "http" else send)
 
 
-def _metric_values(driver: CoreDriver, objects: Objects, feed: EventFeed) -> list[MetricValue]:
+def _metric_values(driver: CoreDriver, objects: ObjectPaths, feed: EventFeed) -> list[MetricValue]:
     """Return the gateway's own metrics."""
     core, pool, updates = driver.core, driver.core.pool, driver.core.updates
     gauges = {
@@ -284,7 +286,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
 
     origins = OriginRule(usable_origins(settings.origins), is_open=is_open)
     package = ClientPaths(ClientPackage(settings.static_dir), origins)
-    objects = Objects(driver)
+    objects = ObjectPaths(driver)
     feed = EventFeed(driver, stop)
     helpers = HelperPaths(driver, stop)
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
@@ -292,7 +294,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
 
     async def runs(request: Request) -> Response:
         try:
-            await driver.recalled()
+            await driver.wait_for_recall()
         except TimeoutError:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
         return JSONResponse(driver.runs.as_json(request.scope[GRANT].run))
@@ -323,7 +325,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         return PlainTextResponse(text, 426, {"Upgrade": "websocket"})
 
     async def not_built(_: Request) -> Response:
-        return HTMLResponse(NOT_BUILT.format(directory=settings.static_dir.name), 503)
+        return HTMLResponse(NOT_BUILT_PAGE.format(directory=settings.static_dir.name), 503)
 
     guard, endpoint = driver.access.guard, request_response
     dashboard: BaseRoute = Route("/", not_built)

@@ -34,7 +34,7 @@ from fedbus.agents.labeller.api_errors import (
     wanted_wait_s,
 )
 from fedbus.agents.labeller.command_context import CommandContext
-from fedbus.agents.labeller.costs import Budget, Estimate, Hold, estimate, read_models
+from fedbus.agents.labeller.costs import CostBudget, Estimate, Hold, estimate, read_models
 from fedbus.agents.labeller.prompt import NoReply, Prompt, Reply, read_reply
 from fedbus.agents.labeller.request_form import STORE, RequestForm
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -99,7 +99,7 @@ class LabelApi:
         self._facts = read_models(settings.prices).facts(model)
         # Local and new models may need many more tokens for an image than estimated. Replies correct this factor.
         self._prompt_factor = 1.0
-        self._budget = Budget(settings.max_cost, command.max_cost)
+        self._budget = CostBudget(settings.max_cost, command.max_cost)
         self.form = RequestForm(own=settings.request, reasoning_effort=self._facts.reasoning_effort)
         self.requests = 0
         self.under_way = 0

@@ -1,7 +1,7 @@
 """Keep the cost of a labelling within a limit.
 
 ``ModelTable`` has the prices of the models behind an API. ``estimate`` computes the expected cost from them, and
-``Budget`` sets money aside for each request until its real cost is known.
+``CostBudget`` sets money aside for each request until its real cost is known.
 """
 
 from __future__ import annotations
@@ -200,7 +200,7 @@ class Estimate:
         )
 
 
-NOTHING = Estimate(0, 0, 0, 0, 0.0)
+NO_COST = Estimate(0, 0, 0, 0, 0.0)
 
 
 def dollars(amount: float) -> str:
@@ -257,7 +257,7 @@ class Hold:
     amount: float
 
 
-class Budget:
+class CostBudget:
     """Count the cost of requests, and set money aside for each before it is sent.
 
     Args:

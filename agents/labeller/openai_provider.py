@@ -28,7 +28,7 @@ from fedbus.agents.labeller.api import LabelApi, label_api
 from fedbus.agents.labeller.api_errors import THINK_LESS
 from fedbus.agents.labeller.cache import AnswerCache, open_cache
 from fedbus.agents.labeller.command_context import FOR_RUNS, CommandContext
-from fedbus.agents.labeller.costs import NOTHING, Estimate, ModelFacts, dollars, estimate, read_models
+from fedbus.agents.labeller.costs import NO_COST, Estimate, ModelFacts, dollars, estimate, read_models
 from fedbus.agents.labeller.prompt import Prompt, Reply
 from fedbus.agents.labeller.providers import LoadImages, Provider, labels_from
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -276,7 +276,7 @@ async def openai_provider(
 
         async def check_cost(users: Sequence[UserShard]) -> None:
             if settings.max_cost is not None:
-                total, seen = NOTHING, set[str]()
+                total, seen = NO_COST, set[str]()
                 for user in users:
                     total += labeller.estimate(await load(user.shard), seen)
                 check_limit(total, settings.max_cost, spec.model, FOR_RUNS)

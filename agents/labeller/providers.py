@@ -36,7 +36,7 @@ LabelUser = Callable[[UserShard], Coroutine[Any, Any, UserLabels]]
 LoadImages = Callable[[Ref], Awaitable[NDArray[np.uint8]]]
 """Function that reads a user's images: uint8 [n, height, width, channels]."""
 
-_BATCH = 4
+_BATCH_SIZE = 4
 """Images that one core classifies together. Larger batches are not faster, and show less progress."""
 
 
@@ -164,10 +164,13 @@ class ModelLabeller:
         if answers:
             self._on_answers(len(answers))
         new = [digest for digest in by_digest if digest not in answers]
-        at_once = _BATCH * available_cores()
+        at_once = _BATCH_SIZE * available_cores()
         for start in range(0, len(new), at_once):
             group = new[start : start + at_once]
-            batches = [[by_digest[digest] for digest in group[at : at + _BATCH]] for at in range(0, len(group), _BATCH)]
+            batches = [
+                [by_digest[digest] for digest in group[at : at + _BATCH_SIZE]]
+                for at in range(0, len(group), _BATCH_SIZE)
+            ]
             given = await asyncio.gather(*(asyncio.to_thread(self._classifier.classify, batch) for batch in batches))
             classified = dict(zip(group, chain(*given), strict=True))
             self._cache.keep(classified)

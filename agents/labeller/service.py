@@ -45,7 +45,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import CaughtUp, EventBus
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import background, gather_or_cancel, until
+from fedbus.bus.process.tasks import background, gather_or_cancel, run_until
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import events_of_type
@@ -160,7 +160,7 @@ class Labeller:
             is_useless.set()
 
         async with background(follow()):
-            await until(is_useless, work)
+            await run_until(is_useless, work)
 
     async def _label_remaining(self, started: RunStarted, done: set[str], cause: Event, *, helps: bool) -> None:
         try:
@@ -289,7 +289,7 @@ async def serve(bus: Bus, stop: asyncio.Event) -> None:
         ) as consumer,
         background(labeller.help_others()),
     ):
-        await until(stop, work(consumer, labeller.handle, concurrency=RUNS_AT_ONCE))
+        await run_until(stop, work(consumer, labeller.handle, concurrency=RUNS_AT_ONCE))
 
 
 @contextlib.asynccontextmanager

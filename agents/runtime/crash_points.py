@@ -50,12 +50,12 @@ IN_CHUNKS = (
     "client.committed",
 )
 """Reached only by updates that are uploaded in chunks, because they do not fit into one frame."""
-SHARING = ("aggregator.sum_put", "aggregator.merged")
+SHARING_POINTS = ("aggregator.sum_put", "aggregator.merged")
 """Reached only if several aggregators split a round."""
-RARE = ("aggregator.failing", "dispatcher.runs.settled", *SHARING)
+RARE_POINTS = ("aggregator.failing", "dispatcher.runs.settled", *SHARING_POINTS)
 """Not reached by a single successful run: they need a failed strategy or a lost object, many finished runs, or several
 aggregators."""
-PROTECTED = (
+PROTECTED_POINTS = (
     "helper.key_stored",
     "helper.checked",
     "helper.before_sync",
@@ -74,7 +74,7 @@ def check_crash_points() -> None:
     Raises:
         FedbusError: a name is neither in this module nor in ``fedbus.bus.process.crash_points``.
     """
-    known = (*POINTS, *RARE, *PROTECTED)
+    known = (*POINTS, *RARE_POINTS, *PROTECTED_POINTS)
     if unknown := unknown_points(known):
         raise FedbusError(
             f"FEDBUS_CRASH_AT has unknown points: {', '.join(unknown)}", hint=f"known points: {', '.join(known)}"

@@ -270,13 +270,13 @@ def _mapped_arrays() -> Iterator[NewArray]:
     Arrays above 4 MiB are memory-mapped files, which are deleted at the end of the block.
     """
     # Imported here, because a replay needs no NATS client.
-    from fedbus.bus.objects.reader import SMALL
+    from fedbus.bus.objects.reader import IN_MEMORY_BYTES
 
     with contextlib.ExitStack() as stack:
         folders: list[Path] = []
 
         def new(count: int) -> NDArray[np.float32]:
-            if 4 * count <= SMALL:
+            if 4 * count <= IN_MEMORY_BYTES:
                 return in_memory(count)
             if not folders:
                 folders.append(stack.enter_context(temporary_folder("model")))

@@ -25,7 +25,7 @@ from fedbus.agents.runtime.start_position import StartPosition, find_start_posit
 from fedbus.bus.client import Bus, CaughtUp, Published
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import background, until
+from fedbus.bus.process.tasks import background, run_until
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
@@ -166,7 +166,7 @@ class LiveAgent(Driver, EventHandler):
         """Process events and offer metrics until ``stop`` is set."""
         # Before the first await, so that the agent is not reported as ready until it has read the stream.
         expose(MetricSource(self.figures, lambda: self.is_live))
-        await until(stop, self.serve())
+        await run_until(stop, self.serve())
 
     @property
     def is_live(self) -> bool:

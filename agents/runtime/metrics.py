@@ -25,7 +25,7 @@ from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.workers.consumer import Measured
 
-SHOWN = 20
+SHOWN_CONSUMERS = 20
 """Maximum number of unreadable events that ``/readyz`` lists, so that its answer stays short."""
 BROKER_S = 1.0
 """Seconds to wait for the broker's metrics. If it does not answer in time, the response lacks them."""
@@ -77,9 +77,12 @@ class Telemetry:
         async def readyz(_: Request) -> Response:
             why = self.why_not_ready()
             lost = self.bus.unreadable if self.bus else ()
-            gaps = [f"event {at} of the stream cannot be read: the broker's store is damaged" for at in lost[:SHOWN]]
-            if len(lost) > SHOWN:
-                gaps.append(f"and {len(lost) - SHOWN} more")
+            gaps = [
+                f"event {at} of the stream cannot be read: the broker's store is damaged"
+                for at in lost[:SHOWN_CONSUMERS]
+            ]
+            if len(lost) > SHOWN_CONSUMERS:
+                gaps.append(f"and {len(lost) - SHOWN_CONSUMERS} more")
             text = "\n".join([f"not ready: {why}" if why else "ready", *gaps])
             return PlainTextResponse(f"{text}\n", 503 if why else 200)
 

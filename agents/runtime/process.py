@@ -29,7 +29,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
 from fedbus.bus.process.files import remove_left_behind
 from fedbus.bus.process.logs import ThrottledLog, configure
-from fedbus.bus.process.tasks import GONE_S, background, set_by_signals
+from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, background, set_by_signals
 from fedbus.bus.schemas.payload import SITE
 
 Body = Callable[[Bus, asyncio.Event], Awaitable[None]]
@@ -39,7 +39,7 @@ HEARTBEAT_S = 2.0
 STOP_GRACE_S = 1.0
 """Seconds that an agent has to finish its work after a signal.
 
-It is less than ``GONE_S``, after which the process exits even if something hangs.
+It is less than ``EXIT_TIMEOUT_S``, after which the process exits even if something hangs.
 """
 ATTEMPT_S = 2.0
 """Seconds for one attempt to connect. It is short, because each attempt reads changed settings again."""
@@ -77,7 +77,7 @@ def main(role: str, body: Body) -> None:
         warn_of_misspelled(log.warning)
         check_crash_points()
         remove_left_behind()
-        asyncio.run(run_agent(role, body, load_settings=BrokerDiscovery(role).load_settings, gone_s=GONE_S))
+        asyncio.run(run_agent(role, body, load_settings=BrokerDiscovery(role).load_settings, gone_s=EXIT_TIMEOUT_S))
     except FedbusError as error:
         _fail(error)
     except ValueError as error:

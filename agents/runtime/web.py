@@ -11,7 +11,7 @@ from typing import Any
 
 import uvicorn
 
-from fedbus.bus.errors import cannot_listen
+from fedbus.bus.errors import listen_error
 from fedbus.bus.process.tasks import background
 
 BACKLOG = 1024
@@ -45,7 +45,7 @@ def listening(host: str, port: int, *, hint: str, scheme: str = "http") -> Itera
             listener.bind((host, port))
             listener.listen(BACKLOG)
         except OSError as error:
-            raise cannot_listen(host, port, error, hint=hint) from None
+            raise listen_error(host, port, error, hint=hint) from None
         # A wildcard address is not valid in a URL. The loopback address reaches the same socket.
         address = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
         address = f"[{address}]" if family == socket.AF_INET6 else address

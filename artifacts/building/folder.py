@@ -16,7 +16,7 @@ from pathlib import Path
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, VIT_PREFIX, WEIGHTS_FILE, ArtifactFile
-from fedbus.bus.process.files import NOTHING, check_output, sha256_of, try_lock, write_atomically
+from fedbus.bus.process.files import NO_CONTENT, check_output, sha256_of, try_lock, write_atomically
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import TOKENIZER_NAME
@@ -138,7 +138,7 @@ def _built_files(directory: Path) -> set[str]:
             built |= {file["path"] for file in files.values() if file is not None}
     for name, _ in FILES.values():
         if name not in built:
-            check_output(directory / name, NOTHING)
+            check_output(directory / name, NO_CONTENT)
     return built
 
 

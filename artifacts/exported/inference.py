@@ -15,11 +15,11 @@ from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.artifacts.weights import Weights
 from fedbus.data.tables.schema import Scaling
 
-TASK_TYPE_KEY, MODEL_SPEC, SCALING_KEY = "fedbus.kind", "fedbus.model", "fedbus.scaling"
+TASK_TYPE_KEY, MODEL_SPEC_KEY, SCALING_KEY = "fedbus.kind", "fedbus.model", "fedbus.scaling"
 """Keys of the ONNX file's metadata: the task type; the model's input and classes as JSON (`ModelFacts`); and the
 standardisation of its input values as JSON (`Scaling`), if the model has one."""
 
@@ -70,7 +70,7 @@ def inference_model(
     whole_graph.return_quantity(model, manifest.model)
     model.producer_name = "fedbus"
     onnx.helper.set_model_props(
-        model, {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC: manifest.model.model_dump_json(), **properties}
+        model, {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC_KEY: manifest.model.model_dump_json(), **properties}
     )
     return bytes(model.SerializeToString())
 
@@ -90,12 +90,12 @@ class InferenceModel:
         try:
             self._session: Any = InferenceSession(str(model) if isinstance(model, Path) else model)
             properties: Mapping[str, str] = self._session.get_modelmeta().custom_metadata_map
-            self.kind = properties.get(TASK_TYPE_KEY, DEFAULT_KIND)
-            self.facts = ImageSpec.model_validate_json(properties.get(MODEL_SPEC, ""))
+            self.kind = properties.get(TASK_TYPE_KEY, DEFAULT_TASK_TYPE)
+            self.facts = ImageSpec.model_validate_json(properties.get(MODEL_SPEC_KEY, ""))
         except (OSError, ort.Fail, ort.InvalidGraph, ort.InvalidProtobuf, ort.NoSuchFile, ort.InvalidArgument):
             raise ModelExportError(f"{_name(model)} is not an ONNX model that onnxruntime can open") from None
         except ValidationError:
-            if self.kind != DEFAULT_KIND:
+            if self.kind != DEFAULT_TASK_TYPE:
                 raise ModelExportError(
                     f"{_name(model)} is a model for {self.kind}, and only ONNX files of image models can be opened",
                     hint="export it with --format raw, and give its parameters.f32 together with --artifacts",

@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 
 from fedbus.artifacts.manifest import LAYERS_KEY, ArtifactManifest
-from fedbus.artifacts.model_input import RESIZING, describe_resizing, input_of
+from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, input_of
 from fedbus.artifacts.model_specs import ImageSpec, quantity_in
 from fedbus.data.tables.schema import Scaling
 
 MODEL_INFO = "model_info.json"
-BEGINNING = r'\{\s*"task_type":'
+MODEL_INFO_START = r'\{\s*"task_type":'
 """Regular expression that matches the beginning of the file."""
 
 
@@ -18,7 +18,7 @@ def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:
     """Return the content of the file. ``scaling`` is the standardisation of the training data, if any."""
     info = {"task_type": manifest.kind, **manifest.model.model_dump(mode="json")}
     if isinstance(manifest.model, ImageSpec):
-        info[RESIZING] = describe_resizing(input_of(manifest).resizing)
+        info[RESIZING_KEY] = describe_resizing(input_of(manifest).resizing)
     if scaling is not None:
         info["scaling"] = scaling.model_dump(mode="json")
     if LAYERS_KEY in manifest.base:

@@ -16,7 +16,7 @@ from safetensors.numpy import load_file, save
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.lora_weights import OTHER_FORMATS_HINT, complete_weights, is_model_parameter, merge_lora
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
-from fedbus.artifacts.model_input import RESIZING, class_settings, input_of
+from fedbus.artifacts.model_input import RESIZING_KEY, class_settings, input_of
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import LORA_SCALE, parse_mode
 from fedbus.artifacts.weights import Weights
@@ -107,7 +107,7 @@ def _image_processor(manifest: ArtifactManifest) -> dict[str, Any]:
             steps = steps_of(settings, model_type, channels=facts.channels)
             prepared = steps.size, steps.resizing, steps.mean, steps.std
             same = prepared == ((facts.height, facts.width), expected.resizing, facts.mean, facts.std)
-            if original and same and (RESIZING in manifest.base or not steps.swaps_channels):
+            if original and same and (RESIZING_KEY in manifest.base or not steps.swaps_channels):
                 # The processor can have another class than the settings name, and so other defaults.
                 explicit = {"image_processor_type": steps.processor, "resample": expected.resizing.resample}
                 return {**{key: settings[key] for key in settings if key != "feature_extractor_type"}, **explicit}

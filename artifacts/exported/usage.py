@@ -9,7 +9,7 @@ import re
 import numpy as np
 from PIL import Image
 
-from fedbus.artifacts.exported.inference import MODEL_SPEC
+from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY
 from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
@@ -38,7 +38,7 @@ _GAPS = ["", "-", "?", "na", "n/a", "nan", "null"]
 _YES_WORDS = ["1", *sorted(YES)]
 
 
-def usage(
+def usage_section(
     manifest: ArtifactManifest,
     *,
     pretrained: bool,
@@ -100,7 +100,7 @@ print(session.run(["{QUANTITY}"], {{"{INPUTS}": examples}})[0])"""
     # A text model returns logits for every position. The program predicts only the token after the last one.
     last = "[:, -1]" if isinstance(model, TextSpec) else ""
     return f"""session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
-classes = json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC}"])["classes"]
+classes = json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC_KEY}"])["classes"]
 logits = session.run(["{LOGITS}"], {{"{INPUTS}": examples}})[0]{last}
 print([classes[at] for at in logits.argmax(axis=1)])"""
 
@@ -196,7 +196,7 @@ import json, numpy, onnxruntime
 session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
 pixels = (numpy.asarray(picture).reshape{shape} / 255 - {list(model.mean)}) / {list(model.std)}
 logits = session.run(["{LOGITS}"], {{"{PIXELS}": pixels.transpose(2, 0, 1)[None].astype("float32")}})[0]
-print(json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC}"])["classes"][logits.argmax()])
+print(json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC_KEY}"])["classes"][logits.argmax()])
 ```"""
 
 
@@ -233,7 +233,7 @@ import json, numpy, onnxruntime{imports}
 
 texts = {_EXAMPLE_TEXTS}
 session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
-model = json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC}"])
+model = json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC_KEY}"])
 {encode}
 logits = session.run(["{LOGITS}"], {{"{INPUTS}": ids}})[0]
 print([model["classes"][at] for at in logits.argmax(axis=1)])

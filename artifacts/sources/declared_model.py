@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.artifacts.quantities import standardised_levels
-from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, REGRESSION
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.dataset import MAX_VALUES, ExampleFormat
 from fedbus.data.image_format import MAX_SIDE, as_size, sides
@@ -62,7 +62,7 @@ class Images(_Input):
     channels: int = 3
     mean: float | Sequence[float] = 0.5
     std: float | Sequence[float] = 0.5
-    kind = DEFAULT_KIND
+    kind = DEFAULT_TASK_TYPE
 
     def __post_init__(self) -> None:
         """Raise ExportError for images that fedbus cannot prepare."""

@@ -22,7 +22,7 @@ from transformers.utils import cached_file
 from transformers.utils.logging import disable_progress_bar, get_verbosity, set_verbosity, set_verbosity_error
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.missing_packages import missing_package, timm_advice
+from fedbus.artifacts.missing_packages import missing_package_error, timm_advice
 from fedbus.artifacts.progress import Stage, StageReporter, repeating
 from fedbus.data.encodings import read_text
 from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, convert_tokenizer
@@ -75,7 +75,7 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
         if isinstance(error, ImportError) and _TIMM in str(error) and find_spec(_TIMM) is None:
             raise ExportError(f"{source!r} needs the package {_TIMM}", hint=timm_advice()) from None
         if isinstance(error, ModuleNotFoundError) and error.name is None and error.__cause__ is not None:
-            raise missing_package(error) from error
+            raise missing_package_error(error) from error
         # The libraries raise many unrelated exception types for damaged weights and configurations.
         raise ExportError(f"cannot load {source!r}: {' '.join(str(error).split())}", hint=_HINT) from error
     finally:

@@ -15,11 +15,11 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATIO
 
 from fedbus.artifacts.building.trainable_model import head_parameters
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_input import RESIZING, SIZE_HINT, class_settings, describe_resizing, image_steps
+from fedbus.artifacts.model_input import RESIZING_KEY, SIZE_HINT, class_settings, describe_resizing, image_steps
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.hub import fetch_json, fetch_licence, loading
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing, as_size, sides
@@ -32,7 +32,7 @@ _LINEAR_LAYERS = (torch.nn.Linear, torch.nn.Conv2d)
 
 
 @dataclass(frozen=True)
-class BaseModel:
+class ImageModel:
     """An image classifier to build artifacts from. Its pixel values are (uint8/255 - mean) / std for each channel.
 
     `loss` is None, because these models are trained with the mean cross-entropy.
@@ -54,7 +54,7 @@ class BaseModel:
     size: tuple[int, int] | None = None
     resizing: Resizing = field(default_factory=Resizing)
     swaps_channels: bool = False
-    kind = DEFAULT_KIND
+    kind = DEFAULT_TASK_TYPE
     loss = None
     tokenizer = None
 
@@ -75,7 +75,7 @@ class BaseModel:
         # The names are left out for Vision Transformers, because `exported/pretrained.py` can derive them.
         tensors = {} if self.model.config.model_type == "vit" else saved_names(self.model)
         resizing = describe_resizing(self.resizing)
-        return {"config": without_classes, "tensors": tensors, **self.origin, RESIZING: resizing}
+        return {"config": without_classes, "tensors": tensors, **self.origin, RESIZING_KEY: resizing}
 
     @property
     def image_size(self) -> int | tuple[int, int]:
@@ -123,7 +123,7 @@ def saved_names(model: PreTrainedModel) -> dict[str, str]:
 
 def load_base(
     source: str, *, classes: Sequence[str] | None = None, seed: int = 0, stage: Stage = lambda _: None
-) -> BaseModel:
+) -> ImageModel:
     """Load a model from a local folder (as `save_pretrained` writes it) or by its name on the Hugging Face hub.
 
     `classes` replaces the classification head by a new one for these classes, with random weights from `seed`. A model
@@ -159,7 +159,7 @@ def load_base(
     own_size = getattr(config, "image_size", None)
     if size is not None and own_size is not None and size != sides(own_size):
         _check_size(model.eval(), channels, size, source)
-    base = BaseModel(
+    base = ImageModel(
         model=model.eval(),
         name=Path(source).name or source,
         mean=steps.mean,
@@ -237,7 +237,7 @@ def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
     model.config.update(class_settings(classes))
 
 
-def replace_head(base: BaseModel, classes: Sequence[str], *, seed: int) -> BaseModel:
+def replace_head(base: ImageModel, classes: Sequence[str], *, seed: int) -> ImageModel:
     """Return a copy of the model with a new head: weights from normal(0, initializer_range), and biases of zero.
 
     The class id is added to names that occur more than once. Raises ExportError for fewer than two classes or an empty

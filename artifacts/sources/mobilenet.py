@@ -17,7 +17,7 @@ from torch.nn import functional
 from transformers.utils import cached_file
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_input import RESIZING, describe_resizing, image_steps
+from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, image_steps
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.declared_model import Images, Model
@@ -129,7 +129,7 @@ class _WithNewHead(Model):
         """Origin of the model, for the manifest."""
         # Things often reach the edge of a photo, so the model gets the largest square in it.
         resizing = describe_resizing(Resizing(shortest_edge=IMAGE_SIDE))
-        return {**super().about, "source": FEW_PHOTOS_MODEL, "fresh_head": True, RESIZING: resizing}
+        return {**super().about, "source": FEW_PHOTOS_MODEL, "fresh_head": True, RESIZING_KEY: resizing}
 
 
 def load_weights(stage: Stage = lambda _: None) -> _Tensors:

@@ -46,7 +46,7 @@ _AUTO_CLASSES = {"SEQ_CLS": "AutoModelForSequenceClassification", "CAUSAL_LM": "
 _HEADS = ("classifier", "score")
 
 
-def model_folder(source: str, cache: Path, *, report: Callable[[str], None] = lambda _: None) -> str:
+def prepare_model_folder(source: str, cache: Path, *, report: Callable[[str], None] = lambda _: None) -> str:
     """Return the folder or the name on the hub from which transformers can load the model that `source` stands for.
 
     For the folder of a Trainer, this is its best checkpoint, or else its last. An adapter is merged into its base

@@ -10,7 +10,7 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import LAYERS_KEY, SUGGESTED
+from fedbus.artifacts.manifest import LAYERS_KEY, SUGGESTED_KEY
 from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
@@ -45,7 +45,7 @@ class Suggestion(Model):
     def about(self) -> dict[str, Any]:
         """Origin of the model, for the manifest."""
         layers = {LAYERS_KEY: list(map(str, self.module))} if isinstance(self.module, nn.Sequential) else {}
-        return {**super().about, **layers, SUGGESTED: self.reason, "train_on": self.train_on}
+        return {**super().about, **layers, SUGGESTED_KEY: self.reason, "train_on": self.train_on}
 
 
 class Perceptron(nn.Sequential):

@@ -18,7 +18,7 @@ from benchmarks.torch_client import seed_for
 from fedbus.agents.core.labels.sources import simulated_labels
 from fedbus.agents.core.rounds.plan import learning_rate_of
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, user_name
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
@@ -113,7 +113,7 @@ def prepare(workload: Workload, folder: Path) -> None:
     sources_setting = {"sources": workload.make(folder, model=workload.model)} if workload.make else {}
     settings = {**workload.settings, **sources_setting}
     (folder / SETTINGS).write_text(json.dumps(settings))
-    run = run_of(settings, Path())
+    run = resolve_settings(settings, Path())
     config, sources = run.config, run.sources
     assert isinstance(sources, RunSources)
     read = read_sources(config, sources)

@@ -34,7 +34,7 @@ from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.agents.tools.starting.recommended import ENCODING
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
@@ -113,7 +113,7 @@ def main() -> None:
     parser.add_argument("--set", nargs="*", default=[], metavar="NAME=VALUE", help="settings such as training.epochs=2")
     arguments = parser.parse_args()
     photos = arguments.photos or example_photos(seed=3)
-    artifacts = pretrained_artifacts(DEFAULT_MODEL, report=print, stage=print)
+    artifacts = build_pretrained(DEFAULT_MODEL, report=print, stage=print)
     chosen = {"rounds": arguments.rounds, **tomllib.loads("\n".join(arguments.set))}
     results: dict[str, list[list[Agreement]]] = {name: [] for name in arguments.variants}
     for seed in range(arguments.seeds):

@@ -30,7 +30,7 @@ from benchmarks.common import OUT, write
 from benchmarks.scenario.photos import example_photos
 from benchmarks.steps.browser import PROGRAMS, tab
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, pretrained_artifacts
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 
 TAB = Path(__file__).parent / "tab"
 OURS = "fedbus vit-wasm"
@@ -51,7 +51,7 @@ def write_files(folder: Path, model: ViTForImageClassification, photos: list[Pat
         subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=TAB, check=True)
     options = ["-O3", "--runtime", "stub", "--enable", "simd,relaxed-simd", "-o", str(folder / "limit.wasm")]
     subprocess.run([PROGRAMS / "asc", "limit.as.ts", *options], cwd=TAB, check=True)
-    (folder / "artifacts").symlink_to(pretrained_artifacts(DEFAULT_MODEL, report=print))
+    (folder / "artifacts").symlink_to(build_pretrained(DEFAULT_MODEL, report=print))
     (folder / "runtime").symlink_to(TAB / "node_modules" / "onnxruntime-web" / "dist")
     (folder / "stock").symlink_to(stock_model(model))
     processor, classes = AutoImageProcessor.from_pretrained(DEFAULT_MODEL), []

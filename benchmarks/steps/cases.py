@@ -23,7 +23,7 @@ from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_mani
 from fedbus.artifacts.model_specs import TextSpec
 from fedbus.artifacts.options import LORA_SCALE, BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
-from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
+from fedbus.artifacts.sources.image_classifier import ImageModel, load_base
 
 CHECKED_STEPS = 3
 """Number of steps after which an engine's losses and parameters are compared with torch's."""
@@ -149,7 +149,7 @@ def _small_vit() -> Buildable:
 def _vit_base() -> Buildable:
     from transformers import ViTConfig, ViTForImageClassification
 
-    return BaseModel(ViTForImageClassification(ViTConfig(num_labels=1_000)), "vit-base-random", _HALF, _HALF)
+    return ImageModel(ViTForImageClassification(ViTConfig(num_labels=1_000)), "vit-base-random", _HALF, _HALF)
 
 
 SMALL_VIT = "ViT small, LoRA 8"

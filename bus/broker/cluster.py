@@ -56,7 +56,7 @@ class EmbeddedCluster:
         return ended.pop().result()
 
 
-def places(size: int, host: str = "127.0.0.1") -> list[Member | None]:
+def choose_members(size: int, host: str = "127.0.0.1") -> list[Member | None]:
     """Return the cluster settings of ``size`` brokers that use free ports of this machine.
 
     A single broker needs none, so its entry is ``None``.

@@ -39,7 +39,7 @@ OLDEST_VERSION = (2, 10, 0)
 RELIABLE_VERSION = (2, 12, 5)
 """The oldest version that passes ``tests/broker/bus``. Servers before 2.12 lack atomic batches, and those before 2.11
 batched direct get. Earlier releases of 2.12 can stall if objects or consumers are deleted while they are in use."""
-UPGRADE = f"upgrade it to {'.'.join(map(str, RELIABLE_VERSION))} or later, or use the bundled one: `fedbus broker`"
+UPGRADE_HINT = f"upgrade it to {'.'.join(map(str, RELIABLE_VERSION))} or later, or use the bundled one: `fedbus broker`"
 
 
 class Connector:
@@ -254,6 +254,6 @@ def check_server_version(text: str, place: str) -> str:
     if version < OLDEST_VERSION:
         raise ServerTooOldError(
             f"nats-server {found[0]} at {place} is too old, fedbus needs {OLDEST_VERSION[0]}.{OLDEST_VERSION[1]}",
-            hint=UPGRADE,
+            hint=UPGRADE_HINT,
         )
     return f"nats-server {found[0]} at {place} completes runs, but agents can stall with it after a fault"

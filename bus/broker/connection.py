@@ -17,7 +17,7 @@ import nats.js.errors
 from nats.js import JetStreamContext
 from nats.js.api import RawStreamMsg, StreamInfo
 
-from fedbus.bus.broker.connect import UPGRADE, BrokerLocator, Connector, check_server_version, is_same_stream
+from fedbus.bus.broker.connect import UPGRADE_HINT, BrokerLocator, Connector, check_server_version, is_same_stream
 from fedbus.bus.broker.nats_client import (
     OUTAGES,
     WRONG_LAST_SEQUENCE,
@@ -401,7 +401,7 @@ async def open_connection(
     await link.open(name=name, wait_s=wait_s, on_waiting=on_waiting)
     try:
         if warning := check_server_version(link.server_version, link.settings.place):
-            log.warning("%s; %s", warning, UPGRADE)
+            log.warning("%s; %s", warning, UPGRADE_HINT)
         yield link
     finally:
         await link.close()

@@ -102,7 +102,7 @@ _ADDED_ROLES = (SITE, GC)
 """Roles that the first version did not have. Its brokers refuse their logins."""
 
 
-def may_publish(role: str) -> list[str]:
+def writable_subjects(role: str) -> list[str]:
     """Return the subjects, with wildcards, that ``role`` may publish on, except those in ``denied_subjects``."""
     subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_own_consumers(role), f"$O.{BUCKET}.C.{role}.>"]
     if role == GATEWAY:
@@ -195,7 +195,7 @@ def _users(passwords: Mapping[str, str]) -> list[dict[str, object]]:
             "user": role,
             "password": passwords[role],
             "permissions": {
-                "publish": {"allow": may_publish(role), "deny": denied_subjects(role)},
+                "publish": {"allow": writable_subjects(role), "deny": denied_subjects(role)},
                 "subscribe": {"allow": readable_subjects(role)},
             },
         }
@@ -218,7 +218,7 @@ def should_allow(role: str | None, subject: str) -> bool:
     """Return whether this version's permissions let ``role`` publish on ``subject``."""
     if role is None or not _is_role(role):
         return False
-    return _matches_any(may_publish(role), subject) and not _matches_any(denied_subjects(role), subject)
+    return _matches_any(writable_subjects(role), subject) and not _matches_any(denied_subjects(role), subject)
 
 
 def is_own_inbox(role: str | None, subject: str) -> bool:

@@ -32,7 +32,7 @@ class PublishAck:
 
 
 @dataclass(frozen=True)
-class Message:
+class Publication:
     """A message to publish.
 
     ``headers`` may contain conditions for storing it, such as ``connection.if_last_header``.
@@ -88,7 +88,7 @@ class Pipeline:
             raise asyncio.CancelledError
         return future
 
-    async def send_batch(self, messages: Sequence[Message]) -> asyncio.Future[PublishAck]:
+    async def send_batch(self, messages: Sequence[Publication]) -> asyncio.Future[PublishAck]:
         """Publish messages to one stream as an atomic batch: all are stored, one after the other, or none.
 
         The broker checks the conditions of each message, and syncs its disk once. The future has the acknowledgement of

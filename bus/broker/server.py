@@ -22,7 +22,7 @@ from pydantic import SecretStr
 from fedbus.bus.broker.leaf import DOMAIN, hub_config, site_config
 from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.errors import ServerStartError, StoreLockedError, cannot_listen
+from fedbus.bus.errors import ServerStartError, StoreLockedError, listen_error
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.files import remove_half_written, try_lock, write_private
 from fedbus.bus.process.installation import install_command
@@ -215,7 +215,7 @@ def check_port_free(host: str, port: int, *, hint: str) -> None:
         try:
             probe.bind((host, port))
         except OSError as error:
-            raise cannot_listen(host, port, error, hint=hint) from None
+            raise listen_error(host, port, error, hint=hint) from None
 
 
 def _load_or_create(path: Path, create: Callable[[], str]) -> str:

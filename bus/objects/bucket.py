@@ -24,12 +24,12 @@ from pydantic import BaseModel, ConfigDict, Field, StringConstraints, Validation
 from fedbus.bus.broker.connection import BrokerConnection, if_last_header
 from fedbus.bus.broker.direct_get import DirectMessage, read_at_leader, read_last, read_stored, stream_state
 from fedbus.bus.broker.nats_client import WRONG_LAST_SEQUENCE
-from fedbus.bus.broker.pipelining import Message, Pipeline, PublishAck
+from fedbus.bus.broker.pipelining import Pipeline, Publication, PublishAck
 from fedbus.bus.broker.topology import BUCKET, DELETION_STREAM, OBJECT_STREAM
 from fedbus.bus.schemas.subjects import deletion_subject
 from fedbus.bus.schemas.values import Ref
 
-CHUNK = 512 * 1024
+CHUNK_BYTES = 512 * 1024
 """Bytes of a chunk. nats-server accepts messages of 1 MB by default."""
 MEDIA_TYPE, FIRST_SEQUENCE = "media-type", "first-sequence"
 """Headers in the metadata: the object's media type, and the sequence of its first chunk, which makes reading faster."""
@@ -372,14 +372,16 @@ def _meta(ref: Ref, nuid: str, *, first: int, chunks: int) -> dict[str, Any]:
         "digest": "SHA-256=" + base64.urlsafe_b64encode(bytes.fromhex(ref.sha256)).decode(),
         "mtime": datetime.now(UTC).isoformat(),
         "headers": {MEDIA_TYPE: [ref.media_type], FIRST_SEQUENCE: [str(first)]},
-        "options": {"max_chunk_size": CHUNK},
+        "options": {"max_chunk_size": CHUNK_BYTES},
     }
 
 
-def _short_object(ref: Ref, nuid: str, data: bytes, replaces: int) -> tuple[Message, Message]:
+def _short_object(ref: Ref, nuid: str, data: bytes, replaces: int) -> tuple[Publication, Publication]:
     """Return the chunk and the metadata of an object of one chunk. The broker has to store them in this order."""
     body = json.dumps(_meta(ref, nuid, first=0, chunks=1)).encode()
-    return Message(f"{_CHUNK_PREFIX}{nuid}", data), Message(meta_subject(ref.name), body, if_last_header(replaces))
+    return Publication(f"{_CHUNK_PREFIX}{nuid}", data), Publication(
+        meta_subject(ref.name), body, if_last_header(replaces)
+    )
 
 
 def meta_subject(name: str) -> str:

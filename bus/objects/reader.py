@@ -19,7 +19,7 @@ from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref, RefWithin
 
-SMALL = 4 << 20
+IN_MEMORY_BYTES = 4 << 20
 """Bytes up to which ``ObjectReader.local`` keeps an object in memory."""
 _BATCH_CHUNKS = 16
 """Chunks that are requested at a time."""
@@ -176,7 +176,7 @@ class ObjectReader:
         Raises:
             ObjectMissingError, ObjectCorruptError, ObjectTimeoutError: as ``get``.
         """
-        if ref.size <= SMALL:
+        if ref.size <= IN_MEMORY_BYTES:
             yield await self.get(ref)
             return
         with tempfile.TemporaryFile(prefix="fedbus-object-") as file:

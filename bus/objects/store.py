@@ -22,7 +22,7 @@ from fedbus.bus.broker.pipelining import MAX_BATCH, Pipeline
 from fedbus.bus.broker.topology import BUCKET
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
-from fedbus.bus.objects.bucket import CHUNK, Bucket
+from fedbus.bus.objects.bucket import CHUNK_BYTES, Bucket
 from fedbus.bus.objects.reader import ObjectReader
 from fedbus.bus.process.batches import in_batches
 from fedbus.bus.schemas.subjects import upload_name
@@ -30,7 +30,7 @@ from fedbus.bus.schemas.values import Ref, RefWithin
 
 MIN_BATCH = 8
 """Smallest number of objects that are written as an atomic batch. Fewer are written faster one by one."""
-SHORT = CHUNK
+SHORT_BYTES = CHUNK_BYTES
 """Bytes of the largest object that ``put_all`` accepts."""
 MAX_BATCH_BYTES = 8 << 20
 """Largest number of bytes that the objects in one atomic batch have together."""
@@ -71,20 +71,20 @@ class ObjectStore(ObjectReader):
         """
         view = memoryview(data).cast("B")
         # Hashing short data takes less time than starting a thread.
-        digest = _sha256(view) if len(view) <= SHORT else await asyncio.to_thread(_sha256, view)
+        digest = _sha256(view) if len(view) <= SHORT_BYTES else await asyncio.to_thread(_sha256, view)
         ref = reference_to(digest, len(view), media_type)
         if sha256 not in (None, ref.sha256):
             raise _digest_mismatch(sha256)
 
         async def chunks() -> AsyncIterator[bytes]:
-            for start in range(0, len(view), CHUNK):
-                yield bytes(view[start : start + CHUNK])
+            for start in range(0, len(view), CHUNK_BYTES):
+                yield bytes(view[start : start + CHUNK_BYTES])
 
         await self._put(ref, chunks)
         return ref
 
     async def put_all(self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE) -> list[Ref]:
-        """Store many objects of at most ``SHORT`` bytes each. This is faster than calling ``put`` for each."""
+        """Store many objects of at most ``SHORT_BYTES`` bytes each. This is faster than calling ``put`` for each."""
         refs = [reference_to(_sha256(memoryview(data)), len(data), media_type) for data in contents]
         new = {ref.name: (ref, data) for ref, data in zip(refs, contents, strict=True)}
         # Each object takes two messages: a chunk and its metadata.
@@ -111,17 +111,17 @@ class ObjectStore(ObjectReader):
     async def put_parts(
         self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE, digests: Sequence[str]
     ) -> list[Ref | None]:
-        """Store data that will be read together, packed into shared objects of at most ``SHORT`` bytes.
+        """Store data that will be read together, packed into shared objects of at most ``SHORT_BYTES`` bytes.
 
         Args:
-            contents: the parts, of at most ``SHORT`` bytes each.
+            contents: the parts, of at most ``SHORT_BYTES`` bytes each.
             digests: the expected SHA-256 of each part.
 
         Returns:
             A reference for each part, or ``None`` if it does not match its digest. Such a part is not stored.
         """
         valid = [index for index, data in enumerate(contents) if _sha256(memoryview(data)) == digests[index]]
-        groups = list(in_batches(valid, lambda index: len(contents[index]), most=len(valid), most_bytes=SHORT))
+        groups = list(in_batches(valid, lambda index: len(contents[index]), most=len(valid), most_bytes=SHORT_BYTES))
         packed = [b"".join(contents[index] for index in group) for group in groups]
         wholes = await self.put_all(packed, media_type=media_type)
         refs: dict[int, Ref] = {}
@@ -139,7 +139,7 @@ class ObjectStore(ObjectReader):
     async def get_all(self, refs: Sequence[Ref]) -> list[bytes | FedbusError]:
         """Return the verified bytes that each reference names, or an error if they are missing or damaged.
 
-        This usually takes only two round trips for up to 1,000 objects of at most ``SHORT`` bytes.
+        This usually takes only two round trips for up to 1,000 objects of at most ``SHORT_BYTES`` bytes.
 
         Raises:
             ObjectTimeoutError: chunks stopped arriving.
@@ -220,7 +220,7 @@ class ObjectStore(ObjectReader):
             # Uploading a damaged object again repairs it. ``collect_orphans`` deletes the chunks of failed uploads.
             nuid = self._upload()
             try:
-                if 0 < ref.size <= CHUNK:
+                if 0 < ref.size <= CHUNK_BYTES:
                     only = b"".join([chunk async for chunk in chunks()])
                     if await self.bucket.write_short(ref, nuid, only, replaces=replaces):
                         return
@@ -265,6 +265,6 @@ def _digest(file: BufferedReader) -> str:
 
 
 def _read(file: BufferedReader, check: hashlib._Hash) -> bytes:
-    chunk = file.read(CHUNK)
+    chunk = file.read(CHUNK_BYTES)
     check.update(chunk)
     return chunk

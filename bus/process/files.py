@@ -30,7 +30,7 @@ _TEMPORARY_NAME = re.compile(r"\..+\.(\d{1,9})\.tmp")
 _PREFIX = "fedbus-tmp-"
 HEAD_BYTES = 1 << 16
 """Bytes at the beginning of a file that are read to recognise it."""
-NOTHING = r"(?!)"
+NO_CONTENT = r"(?!)"
 """A regular expression that matches no content. With it, ``check_output`` accepts only missing and empty files."""
 _GZIP_MAGIC = b"\x1f\x8b"
 log = logging.getLogger(__name__)

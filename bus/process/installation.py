@@ -20,7 +20,7 @@ class PackageMissingError(FedbusError):
     code = "package_missing"
 
 
-def package(name: str, source: str) -> ModuleType:
+def import_package(name: str, source: str) -> ModuleType:
     """Import an optional module.
 
     Args:

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator
 from typing import Any, NoReturn, TypeVar
 
 T = TypeVar("T")
-GONE_S = 1.5
+EXIT_TIMEOUT_S = 1.5
 """Maximum seconds from the signal to the end of the process, so that Ctrl-C works soon even if the broker is frozen or
 a model still computes."""
 log = logging.getLogger(__name__)
@@ -45,7 +45,7 @@ async def gather_or_cancel(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     return [task.result() for task in tasks]
 
 
-async def until(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> None:
+async def run_until(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> None:
     """Run ``work`` until it returns or ``stop`` is set, which cancels it. Errors of ``work`` are raised."""
     async with background(work) as running:
         stopping = asyncio.create_task(stop.wait())

@@ -24,8 +24,8 @@ from fedbus.bus.recording.lines import (
     Header,
     Include,
     NoHeaderError,
+    line_error,
     lines_before_objects,
-    malformed,
     numbered_lines,
     object_line,
     parse_header,
@@ -50,7 +50,7 @@ class RecordingNameError(FedbusError):
 
 
 @dataclass(frozen=True)
-class Recording:
+class RecordingContent:
     """The contents of a recording: events in stream order, and objects by SHA-256.
 
     ``format`` is that of the file. Events of older formats have been upgraded.
@@ -135,7 +135,7 @@ async def record(
         raise FedbusError(
             f"there is no run called {run!r}", hint="check its name; the dashboard lists the existing runs"
         )
-    refs = await select(events) if select else [ref async for ref in needed(bus, events, include)]
+    refs = await select(events) if select else [ref async for ref in read_needed_objects(bus, events, include)]
     path.parent.mkdir(parents=True, exist_ok=True)
     with writing(path) as file:
         for line in lines_before_objects(run, "summary" if select else include, events, len(refs)):
@@ -146,7 +146,7 @@ async def record(
     return RecordingCounts(len(events), len(refs), sum(ref.size for ref in refs))
 
 
-def load_recording(path: Path) -> Recording:
+def load_recording(path: Path) -> RecordingContent:
     """Read a recording. Events of older formats are upgraded, and every object is verified.
 
     Raises:
@@ -171,19 +171,21 @@ def load_recording(path: Path) -> Recording:
         except (ValueError, RecursionError, FedbusError) as error:
             if header is None and isinstance(error, _NotJsonError | NoHeaderError):
                 raise _no_recording_error(path) from None
-            raise malformed(path, number, _error_text(error)) from None
+            raise line_error(path, number, _error_text(error)) from None
     if header is None:
         raise _no_recording_error(path)
     if (len(events), len(objects)) != (header.events, header.objects):
-        raise malformed(
+        raise line_error(
             path,
             number,
             f"it ends with {len(events)} of {header.events} events and {len(objects)} of {header.objects} objects",
         )
-    return Recording(header.run, header.contents, events, objects, header.version)
+    return RecordingContent(header.run, header.contents, events, objects, header.version)
 
 
-async def needed(bus: EventBus, events: list[Stored], include: Literal["replay", "all"]) -> AsyncIterator[Ref]:
+async def read_needed_objects(
+    bus: EventBus, events: list[Stored], include: Literal["replay", "all"]
+) -> AsyncIterator[Ref]:
     """Yield the objects that a recording of these events contains, each once, in the order of the references.
 
     This includes objects that JSON documents refer to. Bulk objects, such as training examples, are yielded only with
@@ -265,7 +267,7 @@ def _error_text(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 
-def bus_of(recording: Recording) -> MemoryBus:
+def bus_of(recording: RecordingContent) -> MemoryBus:
     """Return a bus with the events and objects of a recording."""
     log = EventLog(lambda: recording.events[-1].time)
     for stored in recording.events:

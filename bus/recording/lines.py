@@ -142,16 +142,16 @@ def numbered_lines(path: Path) -> Iterator[tuple[int, bytes]]:
                 if len(line) > PLAIN_LINE_BYTES:
                     line = _read_object_line(file, line)
             except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-                raise malformed(path, number, f"the compressed data is damaged or incomplete: {error}") from None
+                raise line_error(path, number, f"the compressed data is damaged or incomplete: {error}") from None
             except ValueError as error:
-                raise malformed(path, number, str(error)) from None
+                raise line_error(path, number, str(error)) from None
             if not line:
                 return
             total += len(line)
             if total > MAX_TOTAL_BYTES:
-                raise malformed(path, number, f"the recording is refused: it is larger than {MAX_TOTAL_BYTES} bytes")
+                raise line_error(path, number, f"the recording is refused: it is larger than {MAX_TOTAL_BYTES} bytes")
             if not line.endswith(b"\n"):
-                raise malformed(path, number, "the line is incomplete")
+                raise line_error(path, number, "the line is incomplete")
             yield number, line
 
 
@@ -175,7 +175,7 @@ def _read_object_line(file: IO[bytes], begun: bytes) -> bytes:
     return line
 
 
-def malformed(path: Path, line: int, cause: str) -> MalformedRecordingError:
+def line_error(path: Path, line: int, cause: str) -> MalformedRecordingError:
     """Return the error for a line of a recording."""
     return MalformedRecordingError(f"{path.name}, line {line}: {cause}", hint="record the run again")
 

@@ -14,7 +14,7 @@ from nats.js.errors import APIError
 from fedbus.bus.broker.connection import BrokerConnection, if_last_header
 from fedbus.bus.broker.direct_get import is_broker_reply, is_broker_reply_at, read_stored
 from fedbus.bus.broker.nats_client import WRONG_LAST_SEQUENCE
-from fedbus.bus.broker.pipelining import Message, Pipeline, PublishAck
+from fedbus.bus.broker.pipelining import Pipeline, Publication, PublishAck
 from fedbus.bus.errors import ConflictingEventError, MalformedEventError
 from fedbus.bus.interface import Published, conflict_error
 from fedbus.bus.process.crash_points import crash_point
@@ -196,10 +196,10 @@ def _outgoing(event: Event) -> _Outgoing:
     return _Outgoing(event, event_subject(event.data), message_body(event))
 
 
-def _message(item: _Outgoing) -> Message:
+def _message(item: _Outgoing) -> Publication:
     # A batch needs no message ids. If one of its events is in the stream already, the broker refuses the batch because
     # of this condition, and the publisher sends the events one by one.
-    return Message(item.subject, item.body, if_last_header(0))
+    return Publication(item.subject, item.body, if_last_header(0))
 
 
 def _conditions(event: Event, expected: int) -> dict[str, str]:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.class_names import as_classes, labels_in, unknown_classes
+from fedbus.data.class_names import as_classes, labels_in, unknown_classes_error
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_manifest
 from fedbus.data.encodings import ENCODING_HINT, is_text, read_beginning, read_text
 from fedbus.data.errors import ImageFileError, PreparationError
@@ -52,7 +52,7 @@ _OPTIONS: dict[str, Sequence[str]] = {
 """Options that have an effect, by what a table is for."""
 
 
-class Earlier(NamedTuple):
+class EarlierDataset(NamedTuple):
     """An earlier dataset: its manifest, and the schema of its table, which may have been edited since.
 
     The manifest is `None` for a schema without a dataset beside it. `scaling` tells how the values were standardised.
@@ -63,7 +63,7 @@ class Earlier(NamedTuple):
     scaling: Scaling | None = None
 
 
-def read_earlier(path: Path) -> Earlier:
+def read_earlier(path: Path) -> EarlierDataset:
     """Read a dataset folder, the folder of datasets for users and for evaluation, or a file `schema.json`.
 
     Raises DatasetError if the folder has no dataset, and PreparationError if the schema is malformed.
@@ -79,12 +79,12 @@ def read_earlier(path: Path) -> Earlier:
                 hint="correct it, or prepare the data again",
             ) from error
         manifest = path.with_name(MANIFEST_NAME)
-        return Earlier(read_manifest(manifest) if manifest.is_file() else None, schema.table, schema.scaling)
+        return EarlierDataset(read_manifest(manifest) if manifest.is_file() else None, schema.table, schema.scaling)
     folder = path / USERS if (path / USERS / MANIFEST_NAME).is_file() else path
     manifest_ = read_manifest(folder / MANIFEST_NAME)
     if manifest_.values is not None and manifest_.table is None:
         raise PreparationError(f"{path} has no schema of a table", hint="prepare it again with this version of fedbus")
-    return Earlier(manifest_, manifest_.table, manifest_.scaling)
+    return EarlierDataset(manifest_, manifest_.table, manifest_.scaling)
 
 
 @one_child()
@@ -190,7 +190,7 @@ def examples_of(
     share: float | None = None,
     classes: Sequence[str] | None = None,
     values: int | None = None,
-    like: Earlier | None = None,
+    like: EarlierDataset | None = None,
     seed: int = 0,
     note: Note = lambda sentence: None,
 ) -> list[Examples]:
@@ -250,7 +250,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     names = dict(zip(labels, as_classes(labels, classes), strict=True))
     unknown = sorted(set(names.values()).difference(classes))
     if unknown and note is None:
-        raise unknown_classes("the held-out source", unknown, classes)
+        raise unknown_classes_error("the held-out source", unknown, classes)
     entries = [
         entry if entry.label is None else entry.model_copy(update={"label": names[entry.label]})
         for entry in examples.entries

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names, unknown_classes
+from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names, unknown_classes_error
 from fedbus.data.dataset import MAX_ID, ImageEntry, SkippedEntry
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
@@ -129,7 +129,7 @@ def vectors_like(
                     ": prepare the users' table without --held-out and with -o users, then run fedbus data prepare "
                     f"{quote(table.source)} --like users -o held_out"
                 )
-                raise unknown_classes(table.source, unknown, label.classes, how)
+                raise unknown_classes_error(table.source, unknown, label.classes, how)
             note(f"skipped {count_of(len(others), 'row')} whose class the schema does not have: {some_of(unknown)}")
             rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in others.items()})
     rows.read_values(schema.columns, schema.user, fill=False, known=False)

@@ -37,7 +37,7 @@ from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
-from fedbus.bus.recording.files import needed
+from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.values import Ref
 from tests import faulty_strategy
 from tests.broker.agents_at_work import (
@@ -106,7 +106,7 @@ async def test_every_strategy_makes_the_models_that_its_ledger_and_its_replay_gi
     async with contextlib.aclosing(bus.delete_expired_objects(0)) as expired:
         gone = {ref.sha256 async for ref in expired}
     assert not gone & {one.server_state.sha256 for one in models if one.server_state}
-    objects = {ref.sha256: await bus.objects.get(ref) async for ref in needed(bus, stream, "replay")}
+    objects = {ref.sha256: await bus.objects.get(ref) async for ref in read_needed_objects(bus, stream, "replay")}
     assert replay_run(stream, objects, roles=["dispatcher", "aggregator"]).differences == []
     if keeps_state:
         del objects[models[0].server_state.sha256]
@@ -139,7 +139,7 @@ async def test_a_run_that_somebody_starts_with_an_unknown_strategy_or_setting_fa
     assert finished.event.data.status == "failed"
     assert reason in finished.event.data.reason
     stream = await events(bus, unique_run)
-    objects = {ref.sha256: await bus.objects.get(ref) async for ref in needed(bus, stream, "replay")}
+    objects = {ref.sha256: await bus.objects.get(ref) async for ref in read_needed_objects(bus, stream, "replay")}
     assert replay_run(stream, objects, roles=["dispatcher"]).differences == []
 
 
@@ -207,7 +207,7 @@ async def test_a_strategy_that_goes_wrong_ends_its_run_with_the_reason_and_all_o
     assert (view.rounds[1].phase, view.rounds[1].ended) == ("failed", failed.reason)
     problems = (await verify_run(bus, unique_run)).problems
     assert {problem.code for problem in problems} <= {"decision"}
-    objects = {ref.sha256: await bus.objects.get(ref) async for ref in needed(bus, stream, "replay")}
+    objects = {ref.sha256: await bus.objects.get(ref) async for ref in read_needed_objects(bus, stream, "replay")}
     assert replay_run(stream, objects, roles=["dispatcher", "aggregator"]).differences == []
     # A class that was mended since, or does something else each time, is told and ends nothing.
     monkeypatch.setattr(faulty_strategy.Faulty, "step", lambda self, gathered, step: step.model.fill(0))
@@ -378,7 +378,7 @@ async def test_a_round_goes_on_after_its_deadlines_while_a_client_reports_progre
         async with asyncio.timeout(DEADLINE_S):
             await answer_all(bus, unique_run)
         stream = await events(bus, unique_run)
-        objects = {ref.sha256: await bus.objects.get(ref) async for ref in needed(bus, stream, "replay")}
+        objects = {ref.sha256: await bus.objects.get(ref) async for ref in read_needed_objects(bus, stream, "replay")}
     assert sum(one.progress for one in extended) >= 2
     assert [one.updates for one in of(stream, ModelPublished)] == [4]
     assert of(stream, RunFinished)[0].status == "completed"

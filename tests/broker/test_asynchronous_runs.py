@@ -23,7 +23,7 @@ from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
-from fedbus.bus.recording.files import needed
+from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, events, of, running, small
@@ -103,7 +103,7 @@ async def test_late_updates_count_and_a_killed_aggregator_changes_nothing(
     assert (3, 1) in late
     # The numbers of trained examples are invented, which only this check reports.
     assert {problem.code for problem in (await verify_run(bus, unique_run)).problems} == {"decision"}
-    objects = {ref.sha256: await bus.objects.get(ref) async for ref in needed(bus, stream, "replay")}
+    objects = {ref.sha256: await bus.objects.get(ref) async for ref in read_needed_objects(bus, stream, "replay")}
     outcome = replay_run(stream, objects, roles=["dispatcher", "aggregator"])
     assert outcome.differences == []
     assert [*outcome.models.values()] == [data.model.sha256 for data in of(stream, ModelPublished)]

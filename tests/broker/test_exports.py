@@ -33,7 +33,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import PackageMissingError, install_command
 from fedbus.bus.process.tasks import background
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.payload import Payload
 from tests.collector import collecting, tree
 from tests.conftest import wait_for
@@ -69,7 +69,7 @@ def _restore_no_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def events(recorded_run: Recording, unique_run: str) -> list[Payload]:
+def events(recorded_run: RecordingContent, unique_run: str) -> list[Payload]:
     """Return the events of the recorded run under a name that no other test uses."""
     return [stored.event.data.model_copy(update={"run": unique_run}) for stored in recorded_run.events]
 

@@ -27,7 +27,7 @@ from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
-from fedbus.bus.recording.files import needed
+from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.values import Ref
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, answer_all, events, of, running, small, until_event
 from tests.builders import planned
@@ -99,7 +99,7 @@ async def test_a_lost_object_ends_the_runs_that_need_it_and_no_other(
                 await bus.publish(RoundStarted(run=run, round=1))
             await close_unmade(bus, "base", base, 0.01)
             lost = await close_unmade(bus, "update", started.base_model, 0.02)
-        needs = needed(bus, await events(bus, "base"), "replay")
+        needs = read_needed_objects(bus, await events(bus, "base"), "replay")
         objects = {ref.sha256: await bus.objects.get(ref) async for ref in needs}
         await bus.publish(started.model_copy(update={"run": "dataset", "dataset": without_dataset}))
         await bus.publish(started.model_copy(update={"run": "held-out", "dataset": without_held_out}))

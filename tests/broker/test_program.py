@@ -12,7 +12,7 @@ import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, RunNameTakenError
-from fedbus.agents.runtime.run_control.run_file import RunFileError, run_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError, resolve_settings
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
 from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.errors import BrokerUnavailableError
@@ -55,7 +55,7 @@ async def test_a_run_is_reported_tabled_recorded_and_replayed(fedbus_bus: fedbus
 
 async def test_a_run_is_told_by_names_a_mapping_a_file_or_a_config(fedbus_bus: fedbus.Fedbus, tmp_path: Path) -> None:
     (tmp_path / "run.toml").write_text("\n".join(f"{name} = {value}" for name, value in SMALL.items()))
-    config = run_of(SMALL, tmp_path).config
+    config = resolve_settings(SMALL, tmp_path).config
     runs = [await fedbus_bus.start(one, go=False) for one in (SMALL, tmp_path / "run.toml", config)]
     runs.append(await fedbus_bus.start(go=False, **SMALL))
     assert [run.view.started and run.view.started.config for run in runs] == [config] * 4

@@ -31,7 +31,7 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, PortTakenError
-from fedbus.bus.process.tasks import background, until
+from fedbus.bus.process.tasks import background, run_until
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.workers.worker import work
@@ -128,7 +128,7 @@ async def test_the_figures_of_a_worker_count_what_waits_comes_again_and_is_given
     async def body(bus: Bus, stop: asyncio.Event) -> None:
         await bus.publish_many(failed("shop", number) for number in range(1, 7))
         async with bus.pull("worker", events_of("shop"), max_deliver=2, max_ack_pending=2, backoff=[0.01]) as consumer:
-            await until(stop, work(consumer, handler, concurrency=2))
+            await run_until(stop, work(consumer, handler, concurrency=2))
 
     async with agent("worker", body, nats.settings, monkeypatch, caplog) as http:
 

@@ -19,7 +19,7 @@ from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
-from fedbus.bus.recording.files import needed
+from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.subjects import events_of
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
 from tests.small_data import sources
@@ -113,7 +113,7 @@ async def test_a_run_that_clips_updates_is_valid_and_its_model_changes_by_the_li
     # All updates have the same direction and a norm of almost 1.
     assert np.linalg.norm(np.diff(parts, axis=0)) == pytest.approx(limit, rel=1e-5)
     assert {problem.code for problem in (await verify_run(bus, unique_run)).problems} == {"decision"}
-    objects = {ref.sha256: await bus.objects.get(ref) async for ref in needed(bus, stream, "replay")}
+    objects = {ref.sha256: await bus.objects.get(ref) async for ref in read_needed_objects(bus, stream, "replay")}
     assert replay_run(stream, objects, roles=["aggregator"]).differences == []
 
 
@@ -132,7 +132,7 @@ async def test_a_run_that_clips_updates_to_the_median_is_valid_and_can_be_replay
         # All updates have the same direction.
         assert np.linalg.norm(np.diff(parts, axis=0)) == pytest.approx(published.clip_norm, rel=1e-5)
     assert {problem.code for problem in (await verify_run(bus, unique_run)).problems} == {"decision"}
-    objects = {ref.sha256: await bus.objects.get(ref) async for ref in needed(bus, stream, "replay")}
+    objects = {ref.sha256: await bus.objects.get(ref) async for ref in read_needed_objects(bus, stream, "replay")}
     assert replay_run(stream, objects, roles=["aggregator"]).differences == []
 
 

@@ -16,7 +16,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Route
 
-from fedbus.agents.core.privacy.client_rules import blank
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.bus.schemas.tokens import id_of
 from tests.browser.any_page import HELPERS, School, Visitor, school_with_site
@@ -337,7 +337,7 @@ async def test_a_protected_run_gets_own_examples_as_often_as_its_terms_allow_and
         assert "as often as the run's terms allow" in await page.do("error.message")
         events = await school.system.events_until("noisy", RunFinished)
     assert events[-1].model_dump()["status"] == "completed"
-    assert {event.metrics for event in events if isinstance(event, UpdateSubmitted)} == {blank("browser")}
+    assert {event.metrics for event in events if isinstance(event, UpdateSubmitted)} == {blank_metrics("browser")}
     assert {(each["images_seen"], len(each)) for each in page.sent("progress")} == {(0, 4)}
     assert not page.sent("task.failed")
 
@@ -358,7 +358,9 @@ async def test_a_protected_run_gets_masked_updates_and_a_later_plain_run_is_refu
         assert "at least 0.5 is required" in await page.do(f"{USE}.catch(({{ message }}) => message)")
         assert "The operator and the helper north would have to work together" in await page.answer(1)
         events = await school.system.events_until("masked", RunFinished)
-        assert [event.metrics for event in events if isinstance(event, UpdateSubmitted)] == [blank("browser")] * 2
+        assert [event.metrics for event in events if isinstance(event, UpdateSubmitted)] == [
+            blank_metrics("browser")
+        ] * 2
         assert isinstance(events[-1], RunFinished)
         assert events[-1].status == "completed"
         await school.start("plain")

@@ -11,7 +11,7 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
-from fedbus.agents.runtime.run_control.run_file import run_of_choices
+from fedbus.agents.runtime.run_control.run_file import resolve_choices
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.schemas.tokens import new_token
 from tests.browser.conftest import WAIT_MS
@@ -33,7 +33,7 @@ async def test_the_dashboard_shows_the_image_in_the_update_of_a_tab(
     ):
         context.set_default_timeout(WAIT_MS)
         sources = {"artifacts": "perceptron", "held_out": str(few_held_out())}
-        file = run_of_choices({"users": 2, "images_per_user": 1, "rounds": 1, "sources": sources})
+        file = resolve_choices({"users": 2, "images_per_user": 1, "rounds": 1, "sources": sources})
         await start_run(system.bus, "leak", file.config, file.sources)
         await system.bus.publish(RoundStarted(run="leak", round=1))
         page = await context.new_page()

@@ -12,9 +12,9 @@ from numpy.typing import NDArray
 from playwright.async_api import Browser
 
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.building.training_graphs import build_optimizer
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.ort_training.building.graphs import build_optimizer
 from fedbus.artifacts.sources.image_classifier import load_base
 from tests.browser.conftest import serve
 from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_task, run_natively

@@ -16,7 +16,7 @@ from playwright.async_api import Browser
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import EngineTrainer, Progress
-from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from fedbus.agents.runtime.address import Address
@@ -60,7 +60,7 @@ class PatientTrainer(EngineTrainer):
         super().__init__(objects)
         self.may_train = asyncio.Event()
 
-    async def run(self, task: TaskAssigned, progress: Progress) -> Finished:
+    async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
         await self.may_train.wait()
         return await super().run(task, progress)
 

@@ -19,11 +19,11 @@ from torch.nn.functional import cross_entropy, mse_loss
 from transformers import DistilBertConfig, DistilBertForSequenceClassification
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.artifacts.lora_weights import merge_lora
 from fedbus.artifacts.model_specs import QuantitySpec
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.artifacts.sources.text_models import load_text_classifier
-from fedbus.artifacts.weights import merge_lora
 from fedbus.data.tokens import BYTES, TOKENIZER_NAME, open_tokenizer
 from tests.browser.local_models import Server, encoded, static_server, weights_in
 from tests.browser.test_engine_agreement import SPLIT_TOLERANCE

@@ -19,7 +19,7 @@ from playwright.async_api import Browser, Page, expect
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.gateway import downloads, run_photos
-from fedbus.agents.runtime.run_control.run_file import run_of_choices
+from fedbus.agents.runtime.run_control.run_file import resolve_choices
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.tokens import new_token
@@ -44,7 +44,7 @@ async def finished(
 ) -> AsyncIterator[Finished]:
     """Let a tab train two rounds. The copies follow from the images, as in the main job."""
     async with whole_system(tmp_path_factory.mktemp("photos"), client_page) as system, system.gateway() as url:
-        file = run_of_choices({"users": 2, "rounds": 2, "sources": {"held_out": str(few_held_out())}})
+        file = resolve_choices({"users": 2, "rounds": 2, "sources": {"held_out": str(few_held_out())}})
         settings = file.config.model_dump()
         settings["training"]["augmentation"]["per_image"] = True
         await start_run(system.bus, "shop", file.config.model_validate(settings), file.sources)

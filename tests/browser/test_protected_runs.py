@@ -15,7 +15,7 @@ import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, WebSocket, expect
 
 from fedbus.agents.core.client_protocol.messages import parse_whole
-from fedbus.agents.core.privacy.client_rules import blank
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.helper.folder import HelperFolder
@@ -207,7 +207,7 @@ async def test_two_tabs_use_own_examples_no_more_often_than_one_user_counts(
         await expect(second.locator("#own")).to_contain_text("as often as the run's terms allow")
         events = await setup.completed("masked")
         assert await first.evaluate(USED_ROUNDS) == [[1, 2]]
-    assert {event.metrics for event in events if isinstance(event, UpdateSubmitted)} == {blank("browser")}
+    assert {event.metrics for event in events if isinstance(event, UpdateSubmitted)} == {blank_metrics("browser")}
     messages = [message for each in sent for message in each]
     assert {message["type"] for message in messages} <= {"hello", "ready", "ping", "progress", "update", "leave"}
     assert {message["images_seen"] for message in messages if message["type"] == "progress"} == {0}

@@ -32,7 +32,7 @@ from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.connection import HELPERS
-from fedbus.agents.runtime.crash_points import AGGREGATOR, DISPATCHER, PROTECTED
+from fedbus.agents.runtime.crash_points import AGGREGATOR, DISPATCHER, PROTECTED_POINTS
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.simulation.helpers import simulated_noise
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
@@ -51,7 +51,7 @@ pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240)]
 NAMES = ("own", "north")
 SMALL: dict[str, Any] = {"artifacts": DEFAULT_ARTIFACTS, "users": 4, "examples": 4, "rounds": 2, "quorum": 1.0}
 CRASHES = [
-    *([point] for point in PROTECTED),
+    *([point] for point in PROTECTED_POINTS),
     ["helper.before_sync:2", "helper.synced:2"],
     [DISPATCHER[0], AGGREGATOR[3], "gateway.submitted"],
     [DISPATCHER[2], AGGREGATOR[4], "gateway.committed"],

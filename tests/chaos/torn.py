@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedbus.agents.tools.system.local_system import keep_broker
-from fedbus.bus.broker.cluster import EmbeddedCluster, places, store_of
+from fedbus.bus.broker.cluster import EmbeddedCluster, choose_members, store_of
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
@@ -69,7 +69,7 @@ class Torn:
 @contextlib.asynccontextmanager
 async def torn_cluster(folder: Path) -> AsyncIterator[Torn]:
     """Start a cluster whose brokers are connected only through proxies, with a login for each role."""
-    members = [member for member in places(3) if member is not None]
+    members = [member for member in choose_members(3) if member is not None]
     passwords = new_passwords()
     brokers: dict[str, EmbeddedServer] = {}
     async with contextlib.AsyncExitStack() as stack:

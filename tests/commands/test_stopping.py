@@ -11,12 +11,12 @@ import pytest
 
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.agents.tools.system import AGENTS
-from fedbus.bus.process.tasks import GONE_S
+from fedbus.bus.process.tasks import EXIT_TIMEOUT_S
 from tests.commands.conftest import Running, Shell
 from tests.conftest import wait_for
 
 BUSY_S = 4.0
-"""An agent ends itself ``GONE_S`` after the signal, whatever it waits for; the rest is for a busy machine."""
+"""An agent ends itself ``EXIT_TIMEOUT_S`` after the signal, whatever it waits for; the rest is for a busy machine."""
 
 
 async def seconds_to_end(running: Running) -> float:
@@ -74,7 +74,7 @@ async def test_every_agent_ends_within_two_seconds(broker_now: str, shell: Shell
     if broker_now == "frozen":
         # Or the broker's command would wait for it at the end of the test.
         os.kill(nats_server_of(shell), signal.SIGCONT)
-    assert GONE_S < 2
+    assert EXIT_TIMEOUT_S < 2
     assert max(took.values()) < BUSY_S, took
 
 

@@ -79,7 +79,7 @@ def test_open_runs_are_the_same_from_the_end_of_the_past_on(stream: list[tuple[s
         else:
             short.fold(folds.popleft())
     assert not short.knows_all
-    short.recalled()
+    short.finish_recall()
     digests = [STARTED.dataset.sha256, STARTED.base_model.sha256]
     assert [short.is_secret(one) for one in digests] == [whole.is_secret(one) for one in digests]
     # The start of a run may be recalled after its end was read.
@@ -107,7 +107,7 @@ def test_what_no_open_run_names_is_secret_until_everything_is_recalled() -> None
     plan = planned(2, 2).model_copy(update={"run": STARTED.run, "base_model": ref_of(b"other")})
     runs.fold(Stored(12, START, new_event(plan, source="test")))
     assert runs.is_secret(other) is False
-    runs.recalled()
+    runs.finish_recall()
     assert runs.is_secret(ref_of(b"nobody's").sha256) is False
     assert runs.is_secret(STARTED.dataset.sha256) is True
 

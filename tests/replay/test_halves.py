@@ -13,27 +13,27 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.agents.tools.experiments.measures import BEST, RunMeasure
 from fedbus.agents.tools.experiments.scores import read_scores
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, complete, simulate
-from fedbus.bus.recording.files import Recording, load_recording, record
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, run_to_end, simulate
+from fedbus.bus.recording.files import RecordingContent, load_recording, record
 from tests.small_data import sources
 
 
 @pytest.fixture(scope="module")
 def path(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Simulate a run on few held-out examples, and return its recording."""
-    config = run_of({"users": 3, "images_per_user": 5, "rounds": 2}, Path()).config
+    config = resolve_settings({"users": 3, "images_per_user": 5, "rounds": 2}, Path()).config
     run = simulate("run", config, sources(), SimulationOptions(workers=1, keeps_updates=True))
     path = tmp_path_factory.mktemp("recorded") / "run.jsonl"
-    complete(record(run.bus, "run", path, include="all"))
+    run_to_end(record(run.bus, "run", path, include="all"))
     return path
 
 
-def changed(recording: Recording, change: Callable[[ModelEvaluated], ModelEvaluated]) -> Recording:
+def changed(recording: RecordingContent, change: Callable[[ModelEvaluated], ModelEvaluated]) -> RecordingContent:
     """Return the recording with other evaluations."""
     events = [
         dataclasses.replace(stored, event=stored.event.model_copy(update={"data": change(stored.event.data)}))
@@ -44,7 +44,7 @@ def changed(recording: Recording, change: Callable[[ModelEvaluated], ModelEvalua
     return dataclasses.replace(recording, events=events)
 
 
-def differences(recording: Recording) -> list[str]:
+def differences(recording: RecordingContent) -> list[str]:
     with recorded_held_out(recording) as held_out:
         outcome = replay_run(recording.events, recording.objects, roles=["evaluator"], held_out=held_out)
     return [difference.what for difference in outcome.differences]
@@ -102,10 +102,10 @@ def test_a_better_score_on_the_reported_half_is_noticed(path: Path) -> None:
 def test_a_recording_with_the_auc_of_rounded_probabilities_is_accepted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def recorded(name: str) -> Recording:
-        config = run_of({"users": 2, "images_per_user": 5, "rounds": 1}, Path()).config
+    def recorded(name: str) -> RecordingContent:
+        config = resolve_settings({"users": 2, "images_per_user": 5, "rounds": 1}, Path()).config
         options = SimulationOptions(workers=1, keeps_updates=True, train=lambda parameters, _: 300 * parameters)
-        complete(record(simulate("run", config, sources(), options).bus, "run", tmp_path / name, include="all"))
+        run_to_end(record(simulate("run", config, sources(), options).bus, "run", tmp_path / name, include="all"))
         return load_recording(tmp_path / name)
 
     new = recorded("new.jsonl")

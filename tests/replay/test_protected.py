@@ -28,7 +28,7 @@ from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.simulation.helpers import SimulatedHelpers
 from fedbus.agents.tools.simulation.learner import Vector
-from fedbus.bus.recording.files import Recording, load_recording
+from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.testing import Trial, crash, simulate
@@ -48,11 +48,11 @@ def trial(**changes: Any) -> Trial:
     return simulate(train=train, evaluated=10, **settings)
 
 
-def recorded(run: Trial) -> Recording:
+def recorded(run: Trial) -> RecordingContent:
     return run.recording._recorded
 
 
-def findings(recording: Recording) -> tuple[str, str]:
+def findings(recording: RecordingContent) -> tuple[str, str]:
     """Return what a replay and what ``verify`` report."""
     differences = replay_run(recording.events, recording.objects).differences
     problems = problems_of(recording.events, dict(recording.objects))
@@ -63,7 +63,9 @@ def with_data(stored: Stored, data: Payload) -> Stored:
     return dataclasses.replace(stored, event=stored.event.model_copy(update={"data": data}))
 
 
-def changed(recording: Recording, kind: type[Payload], change: Callable[[Any], dict[str, Any]]) -> Recording:
+def changed(
+    recording: RecordingContent, kind: type[Payload], change: Callable[[Any], dict[str, Any]]
+) -> RecordingContent:
     """Return the recording with other fields in its last event of this type."""
     events = list(recording.events)
     at = max(index for index, stored in enumerate(events) if isinstance(stored.event.data, kind))

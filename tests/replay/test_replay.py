@@ -33,7 +33,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import OpenRun, Score
 from fedbus.agents.tools.analysis.replay import ROLES, Replay, Role, replay_run
 from fedbus.agents.tools.cli.main import app
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen
@@ -43,26 +43,26 @@ from tests.verified import problems_of
 P = TypeVar("P", bound=Payload)
 
 
-def published(recording: Recording) -> list[ModelPublished]:
+def published(recording: RecordingContent) -> list[ModelPublished]:
     return events_of(recording, ModelPublished)
 
 
-def events_of(recording: Recording, kind: type[P]) -> list[P]:
+def events_of(recording: RecordingContent, kind: type[P]) -> list[P]:
     return [stored.event.data for stored in recording.events if isinstance(stored.event.data, kind)]
 
 
-def without(recording: Recording, kind: type[Payload]) -> list[Stored]:
+def without(recording: RecordingContent, kind: type[Payload]) -> list[Stored]:
     """Return the run's events except those of one type."""
     return [stored for stored in recording.events if not isinstance(stored.event.data, kind)]
 
 
-def test_the_recorded_run_replays_to_the_same_models(recorded_run: Recording) -> None:
+def test_the_recorded_run_replays_to_the_same_models(recorded_run: RecordingContent) -> None:
     outcome = replay_run(recorded_run.events, recorded_run.objects)
     assert outcome.differences == []
     assert list(outcome.models.values()) == [event.model.sha256 for event in published(recorded_run)]
 
 
-def test_a_checkpoint_of_open_runs_does_not_change_a_replay(recorded_run: Recording) -> None:
+def test_a_checkpoint_of_open_runs_does_not_change_a_replay(recorded_run: RecordingContent) -> None:
     last = recorded_run.events[-1]
     data = OpenRunsCheckpoint(run=recorded_run.run, sequence=last.sequence, open=(OpenRun(run="another", sequence=1),))
     event = last.event.model_copy(update={"data": data, "type": "fedbus.runs.settled"})
@@ -72,13 +72,13 @@ def test_a_checkpoint_of_open_runs_does_not_change_a_replay(recorded_run: Record
     assert problems_of([*recorded_run.events, checkpoint], recorded_run.objects) == []
 
 
-def test_browser_and_native_client_both_took_part(recorded_run: Recording) -> None:
+def test_browser_and_native_client_both_took_part(recorded_run: RecordingContent) -> None:
     engines = {update.engine for update in events_of(recorded_run, UpdateSubmitted)}
     assert any("native" in engine for engine in engines)
     assert any("web" in engine for engine in engines)
 
 
-def test_the_order_of_the_updates_does_not_change_the_model(recorded_run: Recording) -> None:
+def test_the_order_of_the_updates_does_not_change_the_model(recorded_run: RecordingContent) -> None:
     """Swap two updates of a round. The aggregated model must have the same bits."""
     events = list(recorded_run.events)
     first, second = [i for i, stored in enumerate(events) if isinstance(stored.event.data, UpdateSubmitted)][:2]
@@ -90,7 +90,7 @@ def test_the_order_of_the_updates_does_not_change_the_model(recorded_run: Record
     assert outcome.models[1] == published(recorded_run)[0].model.sha256
 
 
-def test_fedbus_replay_ends_with_the_recorded_models_digest(recorded_run: Recording) -> None:
+def test_fedbus_replay_ends_with_the_recorded_models_digest(recorded_run: RecordingContent) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "fedbus.agents.tools.cli", "replay", str(SMALL_RUN)],
         capture_output=True,
@@ -114,7 +114,7 @@ def test_replay_reports_models_that_it_cannot_run_and_checks_the_rest(tmp_path: 
     assert "evaluator       3 replayed, none differ" in result.stdout
 
 
-def test_an_update_with_one_other_byte_is_noticed(recorded_run: Recording) -> None:
+def test_an_update_with_one_other_byte_is_noticed(recorded_run: RecordingContent) -> None:
     update = events_of(recorded_run, UpdateSubmitted)[0]
     objects = dict(recorded_run.objects)
     data = bytearray(objects[update.update.sha256])
@@ -124,13 +124,13 @@ def test_an_update_with_one_other_byte_is_noticed(recorded_run: Recording) -> No
     assert outcome.differences[0].what == "the model of round 1"
 
 
-def test_replay_checks_every_event_except_those_of_the_operator(recorded_run: Recording) -> None:
+def test_replay_checks_every_event_except_those_of_the_operator(recorded_run: RecordingContent) -> None:
     outcome = replay_run(recorded_run.events, recorded_run.objects)
     assert set(outcome.checked) == set(ROLES) - {"helper"}
     assert sum(outcome.checked.values()) == len(recorded_run.events) - 2
 
 
-def changed(recording: Recording, kind: type[Payload], change: Callable[[Any], Payload]) -> tuple[int, Replay]:
+def changed(recording: RecordingContent, kind: type[Payload], change: Callable[[Any], Payload]) -> tuple[int, Replay]:
     """Change the last event of a type and replay the run. Return the event's sequence and the result."""
     events = list(recording.events)
     index = max(i for i, stored in enumerate(events) if isinstance(stored.event.data, kind))
@@ -181,14 +181,14 @@ def better_accuracy(data: ModelEvaluated) -> ModelEvaluated:
     ],
 )
 def test_whatever_an_agent_did_not_say_is_found_at_its_event(
-    recorded_run: Recording, role: Role, kind: type[Payload], change: Callable[[Any], Payload]
+    recorded_run: RecordingContent, role: Role, kind: type[Payload], change: Callable[[Any], Payload]
 ) -> None:
     sequence, outcome = changed(recorded_run, kind, change)
     assert (sequence, role) in {(difference.sequence, difference.role) for difference in outcome.differences}
     assert f"event {sequence}, {role}: " in "\n".join(map(str, outcome.differences))
 
 
-def test_replay_detects_a_changed_task_spec(recorded_run: Recording) -> None:
+def test_replay_detects_a_changed_task_spec(recorded_run: RecordingContent) -> None:
     plan = events_of(recorded_run, RoundPlanned)[0]
     objects = dict(recorded_run.objects)
     spec = json.loads(objects[plan.spec.sha256])
@@ -197,14 +197,14 @@ def test_replay_detects_a_changed_task_spec(recorded_run: Recording) -> None:
     assert [difference.what for difference in differences] == ["the spec of round 1"]
 
 
-def test_replay_detects_an_update_wrongly_rejected_as_late(recorded_run: Recording) -> None:
+def test_replay_detects_an_update_wrongly_rejected_as_late(recorded_run: RecordingContent) -> None:
     (rejected,) = [stored for stored in recorded_run.events if isinstance(stored.event.data, UpdateRejected)]
     events = without(recorded_run, RoundClosed)
     (difference,) = replay_run(events, recorded_run.objects, roles=["gateway"]).differences
     assert (difference.sequence, difference.recorded, difference.replayed) == (rejected.sequence, "stale", "accepted")
 
 
-def test_replay_detects_an_evaluation_of_an_unpublished_model(recorded_run: Recording) -> None:
+def test_replay_detects_an_evaluation_of_an_unpublished_model(recorded_run: RecordingContent) -> None:
     events = without(recorded_run, ModelPublished)
     differences = replay_run(events, recorded_run.objects, roles=["evaluator"]).differences
     assert [(difference.what, difference.replayed) for difference in differences] == [
@@ -213,14 +213,14 @@ def test_replay_detects_an_evaluation_of_an_unpublished_model(recorded_run: Reco
     ]
 
 
-def test_only_the_requested_roles_are_replayed(recorded_run: Recording) -> None:
+def test_only_the_requested_roles_are_replayed(recorded_run: RecordingContent) -> None:
     outcome = replay_run(without(recorded_run, RoundClosed), recorded_run.objects, roles=["labeller"])
     assert outcome.differences == []
     assert set(outcome.checked) == {"labeller"}
     assert outcome.models == {}
 
 
-def test_replay_detects_evaluation_details_of_another_model(recorded_run: Recording) -> None:
+def test_replay_detects_evaluation_details_of_another_model(recorded_run: RecordingContent) -> None:
     evaluated = events_of(recorded_run, ModelEvaluated)
     objects = dict(recorded_run.objects)
     details = json.loads(objects[evaluated[-1].details.sha256])

@@ -14,7 +14,7 @@ import numpy as np
 import onnx
 from numpy.typing import NDArray
 
-from fedbus.agents.client.trainer import SIZE
+from fedbus.agents.client.trainer import MATRIX_SIZE
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ErrorMessage,
@@ -42,8 +42,8 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import AugmentationSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.artifacts.building.training_graphs import LEARNING_RATE_INITIALIZER, build_optimizer
-from fedbus.artifacts.engines.learning_rate import with_learning_rate
+from fedbus.artifacts.ort_training.building.graphs import LEARNING_RATE_INITIALIZER, build_optimizer
+from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 from fedbus.artifacts.pixels import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref
 from tests.vectors.local_steps import local_step_cases
@@ -98,7 +98,9 @@ def products_model() -> bytes:
     """Return the model with which clients measure their speed: ``y = x·w·w·w·w``, float32 [256, 256] each."""
     names = ["x", "1", "2", "3", "y"]
     nodes = [onnx.helper.make_node("MatMul", [source, "w"], [result]) for source, result in pairwise(names)]
-    x, w, y = (onnx.helper.make_tensor_value_info(name, onnx.TensorProto.FLOAT, (SIZE, SIZE)) for name in "xwy")
+    x, w, y = (
+        onnx.helper.make_tensor_value_info(name, onnx.TensorProto.FLOAT, (MATRIX_SIZE, MATRIX_SIZE)) for name in "xwy"
+    )
     graph = onnx.helper.make_graph(nodes, "g", [x, w], [y])
     opset = onnx.helper.make_opsetid("", 13)
     return onnx.helper.make_model(graph, opset_imports=[opset], ir_version=8).SerializeToString()

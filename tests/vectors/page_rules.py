@@ -12,10 +12,10 @@ from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.classes import rare_classes
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.pace import about
-from fedbus.artifacts.task_type_names import DEFAULT_KIND, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, REGRESSION
 from tests.builders import config
 
-KINDS = (DEFAULT_KIND, "vectors", REGRESSION)
+KINDS = (DEFAULT_TASK_TYPE, "vectors", REGRESSION)
 
 
 def page_rule_cases() -> dict[str, list[Any]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from fedbus.agents.core.privacy.client_rules import blank
+from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.helper_rules import statement_for
 from fedbus.agents.core.rounds.state import attempt_of
 from fedbus.agents.core.schemas.events import (
@@ -422,7 +422,9 @@ def masked_round(case: Case, number: int) -> None:
     for index in range(3):
         case.add(assigned(f"u{index}", round=number))
     for index in range(3):
-        case.put(case.stream.add(update(f"u{index}", round=number, metrics=blank(None)), after_s=70 * (index == 0)))
+        case.put(
+            case.stream.add(update(f"u{index}", round=number, metrics=blank_metrics(None)), after_s=70 * (index == 0))
+        )
     case.add(closed(case.view.sequence, round=number, accepted=3))
 
 

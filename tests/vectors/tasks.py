@@ -16,7 +16,7 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples
 
@@ -71,10 +71,10 @@ def task_cases() -> list[dict[str, object]]:
     messages = np.where(np.arange(6) <= np.arange(11)[:, None] % 6, generator.integers(0, 40, (11, 6)), -1)
     everything = {"select": "all", "batch_size": 4, "augmentations": 0}
     return [
-        _case("mismatched images", DEFAULT_KIND, COLOUR, images, seed=77, augmentations=2, epochs=2),
-        _case("mismatched images, no copies", DEFAULT_KIND, COLOUR, images, seed=3, augmentations=0),
-        _case("all images", DEFAULT_KIND, COLOUR, images, seed=2**32 - 1, epochs=2, **everything),
-        _case("oblong images", DEFAULT_KIND, SPECTROGRAM, spectrograms, seed=8, augmentations=3),
+        _case("mismatched images", DEFAULT_TASK_TYPE, COLOUR, images, seed=77, augmentations=2, epochs=2),
+        _case("mismatched images, no copies", DEFAULT_TASK_TYPE, COLOUR, images, seed=3, augmentations=0),
+        _case("all images", DEFAULT_TASK_TYPE, COLOUR, images, seed=2**32 - 1, epochs=2, **everything),
+        _case("oblong images", DEFAULT_TASK_TYPE, SPECTROGRAM, spectrograms, seed=8, augmentations=3),
         _case("all vectors", "vectors", TABLE, vectors, seed=0, epochs=3, **everything | {"batch_size": 10}),
         _case("mismatched vectors", "vectors", TABLE, vectors, seed=9, augmentations=0, batch_size=3),
         _case("all text", "text", LETTERS, windows, seed=123_456_789, epochs=2, **everything),

@@ -40,7 +40,7 @@ MIN_SPEED, MAX_SPEED = 1e-3, 1e6
 """Bounds of a plausible speed in GFLOP/s."""
 CHUNK_HEADER = struct.Struct("<IQ")
 """Header of a binary frame: upload number (u32) and offset in bytes (u64), little-endian. The chunk's bytes follow."""
-WHOLE = 2**32 - 1
+WHOLE_UPDATE_NUMBER = 2**32 - 1
 """This upload number marks a frame with a whole update. The header's second number is then the size of the JSON that
 follows it. The update's bytes come after the JSON."""
 MAX_FRAME_BYTES = CHUNK_HEADER.size + MAX_TEXT_BYTES + MAX_CHUNK_BYTES
@@ -57,7 +57,7 @@ its digits."""
 LeaseId = Annotated[
     str, Field(min_length=1, max_length=250, pattern=r"^[A-Za-z0-9._-]+$", description="the lease of the task")
 ]
-UploadNumber = Annotated[int, Field(ge=0, lt=WHOLE, description="the client's number for the upload")]
+UploadNumber = Annotated[int, Field(ge=0, lt=WHOLE_UPDATE_NUMBER, description="the client's number for the upload")]
 _SEALS_DESCRIPTION = (
     "only in protected runs: the encrypted seed of each helper's mask, in the order of the spec's helpers"
 )
@@ -352,7 +352,7 @@ def parse_whole(frame: bytes) -> tuple[WholeUpdate, memoryview] | None:
     if len(frame) < CHUNK_HEADER.size:
         return None
     number, size = CHUNK_HEADER.unpack_from(frame)
-    if number != WHOLE:
+    if number != WHOLE_UPDATE_NUMBER:
         return None
     start = CHUNK_HEADER.size
     if size > min(MAX_TEXT_BYTES, len(frame) - start):
@@ -370,7 +370,7 @@ def parse_whole(frame: bytes) -> tuple[WholeUpdate, memoryview] | None:
 def encode_whole(update: WholeUpdate, data: bytes | memoryview) -> bytes:
     """Return the binary frame for a finished task."""
     text = update.model_dump_json().encode()
-    return b"".join((CHUNK_HEADER.pack(WHOLE, len(text)), text, data))
+    return b"".join((CHUNK_HEADER.pack(WHOLE_UPDATE_NUMBER, len(text)), text, data))
 
 
 def parse_chunk(frame: bytes) -> tuple[int, int, memoryview]:

@@ -238,7 +238,7 @@ class Runs:
         if dataset is not None:
             self._classes.setdefault(run, (dataset.classes[:LISTED_CLASSES], len(dataset.classes)))
 
-    def recalled(self) -> None:
+    def finish_recall(self) -> None:
         """Mark all finished runs as read."""
         self.knows_all = True
 

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.privacy.accounting import epsilon_of, is_within
-from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, add_masks, blank_metrics, to_integers
+from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, add_masks, to_integers
 from fedbus.agents.core.privacy.seals import StatementError, verified
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, Statement
@@ -113,6 +113,3 @@ def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: 
     values = to_integers(delta, clip_norm, accuracy, (metrics.loss_last or 0.0) / LARGEST_REPORTED_LOSS)
     add_masks(values, seeds)
     return values.astype("<u8", copy=False).tobytes()
-
-
-blank = blank_metrics

@@ -31,7 +31,7 @@ class ProtectedTaskError(FedbusError):
 
 
 @dataclass(frozen=True)
-class Finished:
+class TaskUpload:
     """Result of a task: the bytes to upload, which are the encoded update and maybe the user's state, and metrics.
 
     A masked update also has seals. Each repeated upload sends the same bytes and seals.
@@ -55,13 +55,13 @@ class RoundUploads:
     def __init__(self, spec: TaskSpec) -> None:
         self.spec = spec
 
-    def encode(self, task: TaskAssigned, result: TaskResult) -> Finished:
+    def encode(self, task: TaskAssigned, result: TaskResult) -> TaskUpload:
         """Return all that the client sends for a task.
 
         Raises:
             FedbusError: the update cannot be encoded, or a helper's seal key is invalid (``StatementError``).
         """
-        return Finished(encode_upload(result, self.spec.encoding), result.metrics)
+        return TaskUpload(encode_upload(result, self.spec.encoding), result.metrics)
 
     def simulate(self, result: TaskResult, seeds: MaskSeeds, largest: float | None) -> tuple[bytes, float | None]:
         """Return the encoded update of a simulated user, and its L2 norm if a gateway would see it.
@@ -90,7 +90,7 @@ class _MaskedUploads(RoundUploads):
         super().__init__(spec)
         self._terms, self._statements = terms, statements
 
-    def encode(self, task: TaskAssigned, result: TaskResult) -> Finished:
+    def encode(self, task: TaskAssigned, result: TaskResult) -> TaskUpload:
         # Two uploads must never share a seed, because their difference would have no mask.
         seeds = [os.urandom(SEED_BYTES) for _ in self._terms.helpers]
         seals = tuple(
@@ -98,7 +98,7 @@ class _MaskedUploads(RoundUploads):
             for seed, each in zip(seeds, self._statements, strict=True)
         )
         data = masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds)
-        return Finished(data, blank_metrics(result.metrics.platform), seals)
+        return TaskUpload(data, blank_metrics(result.metrics.platform), seals)
 
     def simulate(self, result: TaskResult, seeds: MaskSeeds, largest: float | None) -> tuple[bytes, None]:
         return masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds(len(self._terms.helpers))), None

@@ -55,11 +55,11 @@ class OpenRuns:
                 pass
 
 
-def over(run: str, finished: RunFinished) -> str:
+def finished_run_sentence(run: str, finished: RunFinished) -> str:
     """Return the sentence for a run that has ended, with the reason if one is known."""
     return f"run {run} is {finished.status}" + (f": {finished.reason}" if finished.reason else "")
 
 
-def unknown(run: str) -> str:
+def unknown_run_sentence(run: str) -> str:
     """Return the sentence for a run that does not exist."""
     return f"there is no run {run!r} on this bus"

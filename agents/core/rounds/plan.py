@@ -21,7 +21,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.learning.local_method import corrects_steps
-from fedbus.agents.core.rounds.open_runs import over
+from fedbus.agents.core.rounds.open_runs import finished_run_sentence
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.settings import check_settings
@@ -262,7 +262,7 @@ class RunState:
         A round can be requested again until a round fails or the run finishes.
         """
         if self.finished is not None:
-            return over(self.run, self.finished)
+            return finished_run_sentence(self.run, self.finished)
         rounds = self.started.config.rounds
         if number > rounds:
             return f"run {self.run} has {number_of(rounds, 'rounds')}, there is no round {number}"

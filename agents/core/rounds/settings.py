@@ -26,7 +26,7 @@ from fedbus.agents.core.strategies.accumulators import StoringStrategy
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.errors import FedbusError
 
 _SHOWN_NAMES = 6
@@ -63,7 +63,7 @@ def check_settings(config: RunConfig) -> None:
             "augmented copies",
             hint="train on all examples (`training.train_on=all`), or omit the batch size",
         )
-    if config.kind != DEFAULT_KIND and config.labelling.provider != "truth":
+    if config.kind != DEFAULT_TASK_TYPE and config.labelling.provider != "truth":
         raise SettingsConflictError(
             f"the labeller {config.labelling.provider} needs images, and {config.kind} has none",
             hint="use the labels of the dataset (`labelling.provider=truth`)",

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.setting import setting
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, optional
 
 Select = Literal["mismatched", "all"]
@@ -44,7 +44,7 @@ _NEVER = {0: None, "0": None}
 
 def noun_for_examples(kind: str) -> str:
     """Return the noun for the examples of a task type, in texts for users."""
-    return "images" if kind == DEFAULT_KIND else "examples"
+    return "images" if kind == DEFAULT_TASK_TYPE else "examples"
 
 
 class LabellingSpec(Frozen):
@@ -422,8 +422,8 @@ class RunConfig(Frozen):
     labelling: LabellingSpec = setting(LabellingSpec(), "Source of the labels.", group="Labels", always_stored=True)
     training: TrainingSpec = setting(..., "Settings of the training on a client.", group="Training")
     kind: Name = setting(
-        DEFAULT_KIND,
-        f"Task type: {DEFAULT_KIND}, or another one of agents/core/learning/task_types.",
+        DEFAULT_TASK_TYPE,
+        f"Task type: {DEFAULT_TASK_TYPE}, or another one of agents/core/learning/task_types.",
         default_text="that of the artifacts",
         group="Data and model",
         why_no_option="the artifacts determine it",
@@ -549,7 +549,7 @@ class RunConfig(Frozen):
     @property
     def steps(self) -> Steps:
         """Return how clients form training steps. The task type decides what the settings leave open."""
-        training, has_images = self.training, self.kind == DEFAULT_KIND
+        training, has_images = self.training, self.kind == DEFAULT_TASK_TYPE
         select = training.select or ("mismatched" if has_images else "all")
         if has_images and select == "mismatched":
             return Steps(select, None, training.augmentations)

@@ -23,7 +23,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
 
 AnyStrategy = Strategy[Any]
-ALLOWED = "FEDBUS_STRATEGIES"
+STRATEGIES_VARIABLE = "FEDBUS_STRATEGIES"
 """Environment variable: a comma-separated list of the modules, or classes as ``module:Class``, that runs may import."""
 _SOURCES: dict[str, bytes] = {}
 """The source of each user-defined module as it was imported last, to notice that its file has changed."""
@@ -169,11 +169,11 @@ def _user_class(name: str) -> type[AnyStrategy]:
         if setting := _CLIENT_METHODS.get(name.lower()):
             hint = f"{name} is a method of the clients: use the strategy fedavg with {setting}"
         raise UnknownStrategyError(f"there is no strategy {name!r}", hint=hint)
-    if not {name, match[1]} & {entry.strip() for entry in os.environ.get(ALLOWED, "").split(",")}:
+    if not {name, match[1]} & {entry.strip() for entry in os.environ.get(STRATEGIES_VARIABLE, "").split(",")}:
         # Importing a module runs its code. The author of a run or a recording must not be able to choose that code.
         raise StrategyNotAllowedError(
             f"strategy {name} may not be imported here",
-            hint=f"if you trust it, set {ALLOWED}={name}, here and for dispatcher and aggregator",
+            hint=f"if you trust it, set {STRATEGIES_VARIABLE}={name}, here and for dispatcher and aggregator",
         )
     try:
         module = _import_latest(match[1])

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.learning.task_types import TaskTraits, traits_of
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 
 
 @dataclass(frozen=True)
@@ -41,7 +41,7 @@ class RunContents(TaskTraits):
         return self.predictions and self.user_figures
 
 
-BEFORE_START = RunContents(**vars(traits_of(DEFAULT_KIND)))
+BEFORE_START = RunContents(**vars(traits_of(DEFAULT_TASK_TYPE)))
 """What a view assumes until it has ``run.started``."""
 
 

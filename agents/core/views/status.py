@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with, rounds_in
 from fedbus.agents.core.views.contents import BEFORE_START, RunContents, contents_of
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.envelope import Stored
 
 RunStatus = Literal["waiting", "labelling", "running", "completed", "failed", "cancelled"]
@@ -82,7 +82,7 @@ class RunSummary(RunPhase):
 
     sequence: int = 0
     rounds: int = 0
-    kind: str = DEFAULT_KIND
+    kind: str = DEFAULT_TASK_TYPE
     evaluated: int = 0
     score: Score | None = None
     base: Score | None = None

@@ -10,7 +10,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import Dataset
-from fedbus.data.splits import BY_CHANCE
+from fedbus.data.splits import TINY_CLASS_SIZE
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
@@ -22,7 +22,7 @@ from fedbus.data.tables.schema import (
 )
 from fedbus.data.wording import listed, short, some_of
 
-_NAMED = 3
+_SHOWN_NAMES = 3
 """Maximum number of classes, categories or columns that an error message lists. ImageNet has a thousand classes."""
 
 
@@ -157,8 +157,8 @@ def check_labelled(dataset: Dataset, folder: Path, indices: Iterable[int], purpo
 def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evaluated_on: Path) -> None:
     """Check that the users have examples of the held-out classes. The model cannot learn the others.
 
-    The usual cause is a class with two spellings. A class with at most ``BY_CHANCE`` held-out examples is accepted,
-    unless the users know none of the held-out classes.
+    The usual cause is a class with two spellings. A class with at most ``TINY_CLASS_SIZE`` held-out examples is
+    accepted, unless the users know none of the held-out classes.
 
     Datasets with unlabelled users' examples are not checked, since any class can occur among them. Neither are language
     models, whose classes are tokens, and quantities, whose levels have an order.
@@ -173,12 +173,12 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
     unknown = sorted(evaluated.keys() - trained)
     if None in trained or not unknown:
         return
-    if len(unknown) < len(evaluated) and max(evaluated[name] for name in unknown) <= BY_CHANCE:
+    if len(unknown) < len(evaluated) and max(evaluated[name] for name in unknown) <= TINY_CLASS_SIZE:
         return
     known = [name for name in users.classes if name in trained]
     raise DataMismatchError(
-        f"{evaluated_on} has the classes {listed(unknown, _NAMED)}, which no user has; "
-        f"{folder} has {listed(known, _NAMED)}",
+        f"{evaluated_on} has the classes {listed(unknown, _SHOWN_NAMES)}, which no user has; "
+        f"{folder} has {listed(known, _SHOWN_NAMES)}",
         hint="write the same class alike in both, or leave classes out that no user has, and prepare the data again",
     )
 
@@ -186,7 +186,7 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
 def _difference(one: str, names: Sequence[str], other: str, other_names: Sequence[str]) -> str:
     """Name what only one side has. ``one`` and ``other`` are the names of the sides."""
     differences = [
-        f"only {side} has {listed(own, _NAMED)}"
+        f"only {side} has {listed(own, _SHOWN_NAMES)}"
         for side, own in (
             (one, [name for name in names if name not in set(other_names)]),
             (other, [name for name in other_names if name not in set(names)]),

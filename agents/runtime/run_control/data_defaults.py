@@ -22,7 +22,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_checks import check_form
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.artifacts.errors import ExportError, ManifestError
-from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
+from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_input import form_of, quantity_of
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
@@ -86,7 +86,9 @@ def without_held_out(users: int, dataset: DatasetManifest, data: Path) -> int:
     return users
 
 
-def artifacts_for(data: Path, *, report: Callable[[str], None], stage: Callable[[str], None] = lambda _: None) -> Path:
+def ensure_artifacts(
+    data: Path, *, report: Callable[[str], None], stage: Callable[[str], None] = lambda _: None
+) -> Path:
     """Return the artifacts to train on a dataset: the bundled ones if they fit it, or else those of a suggested model.
 
     The suggested model is built in a folder beside the dataset, unless that folder has artifacts that fit.
@@ -109,7 +111,7 @@ def artifacts_for(data: Path, *, report: Callable[[str], None], stage: Callable[
         if fits(manifest, dataset):
             report(f"{data} does not fit the default model, so {folder} is trained: {manifest.name}")
             return folder
-        if SUGGESTED not in manifest.base:
+        if SUGGESTED_KEY not in manifest.base:
             raise ExportError(
                 f"{folder} has a model that does not fit {data}", hint="pass `sources.artifacts`, or remove that folder"
             )

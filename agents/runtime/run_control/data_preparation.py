@@ -11,9 +11,9 @@ import numpy as np
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
-from fedbus.artifacts.model_input import form_of, model_input
+from fedbus.artifacts.model_input import form_of, read_model_input
 from fedbus.bus.process.files import temporary_folder
-from fedbus.data.class_names import labels_in, unknown_classes
+from fedbus.data.class_names import labels_in, unknown_classes_error
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, DatasetManifest, remove_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples, standardise, write_examples
@@ -31,15 +31,15 @@ from fedbus.data.images.writing import (
     prepare,
 )
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.preparing.sources import Earlier, examples_of, read_earlier, read_sources
+from fedbus.data.preparing.sources import EarlierDataset, examples_of, read_earlier, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.splits import Splitter, note_common_users
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, Progress, some_of
 
-_LARGE = 10
+_LARGE_VALUE = 10
 """Values of this size slow training down. Standardised ones are rarely larger."""
-_SHOWN = 10
+_SHOWN_NAMES = 10
 """Maximum number of names in a note."""
 
 
@@ -143,7 +143,7 @@ def _prepare_examples(
     request: Preparation,
     contents: Sequence[Table | Texts | LabelledTexts | Examples],
     share: float | None,
-    earlier: Earlier | None,
+    earlier: EarlierDataset | None,
     note: Note,
 ) -> PreparedData:
     artifacts = None if request.model is None else load_manifest(request.model, verify=False)
@@ -186,7 +186,7 @@ def _prepare_examples(
 def _warn_of_large_values(examples: Examples, note: Note) -> None:
     """Note if the values for a model are so large that it learns little from them."""
     largest = np.abs(examples.values).max(axis=0)
-    if largest.max() > _LARGE:
+    if largest.max() > _LARGE_VALUE:
         name = examples.columns[int(largest.argmax())]
         note(
             f"{name} goes up to {largest.max():,.0f}, from which most models learn little; if the model was built for "
@@ -198,7 +198,7 @@ def _prepare_images(
     request: Preparation,
     contents: Sequence[Sequence[ImageSource]],
     share: float | None,
-    earlier: Earlier | None,
+    earlier: EarlierDataset | None,
     progress: Progress,
     note: Note,
 ) -> PreparedData:
@@ -223,7 +223,7 @@ def _prepare_images(
         others[0], unclear = labelled_as(others[0], classes)
         if unclear:
             where = str(request.held_out or f"the held-out part of {request.name}")
-            raise unknown_classes(where, list(unclear), classes)
+            raise unknown_classes_error(where, list(unclear), classes)
     splitter = Splitter(share, request.seed, request.split, note)
     indices = splitter.indices([source.user for source in sources], [source.label for source in sources])
     parts = [*([sources[index] for index in part] for part in indices), *others]
@@ -255,13 +255,15 @@ def _image_notes(grey: GreyRange | None, unclear: Mapping[str, Sequence[str]]) -
     if grey is not None:
         yield f"in images with more than 8 bits per pixel, {grey.black:g} became black and {grey.white:g} white"
     if unknown := [name for name, matches in unclear.items() if not matches]:
-        yield f"no label for images of these classes, which the model does not have: {some_of(unknown, _SHOWN)}"
+        yield f"no label for images of these classes, which the model does not have: {some_of(unknown, _SHOWN_NAMES)}"
     if several := [f"{name} (may mean {' or '.join(matches)})" for name, matches in unclear.items() if matches]:
-        yield f"no label for images of these classes, which match several of the model: {some_of(several, _SHOWN)}"
+        yield (
+            f"no label for images of these classes, which match several of the model: {some_of(several, _SHOWN_NAMES)}"
+        )
 
 
 def _target(request: Preparation, sources: Sequence[ImageSource]) -> Target:
-    expected = model_input(request.model or DEFAULT_ARTIFACTS)
+    expected = read_model_input(request.model or DEFAULT_ARTIFACTS)
     # If the data have exactly the classes of the default model, they get the model's order of classes. The default
     # model can then train on them.
     has_classes = request.model is not None or {*labels_in(sources)} == {*expected.classes}

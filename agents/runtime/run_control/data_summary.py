@@ -44,7 +44,7 @@ BARS = 24
 """Number of bars in the histogram of a quantity."""
 _REPEATED = ("the label is ", "left out: ", "input columns: ")
 """Beginnings of notes that repeat what a summary has in its fields."""
-SMALL = "small"
+SMALL_MODEL = "small"
 """Name of the small model that is built for the photos of an upload."""
 
 
@@ -90,7 +90,7 @@ class Thumbnails(_Part):
 class PhotoChoices(_Part):
     """The model for uploaded photos and the labeller of their runs, with the names of the others that fit them.
 
-    A model is ``SMALL`` or a name on the Hugging Face hub, and a labeller the option ``--labeller`` of a run.
+    A model is ``SMALL_MODEL`` or a name on the Hugging Face hub, and a labeller the option ``--labeller`` of a run.
     """
 
     model: str

@@ -26,9 +26,15 @@ from fedbus.agents.core.schemas.setting_list import Settings, flat
 from fedbus.agents.core.views.best import ScoredRound, name_of
 from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS
-from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, config_names, objects_of, run_of_choices
+from fedbus.agents.runtime.run_control.run_file import (
+    PreparedRun,
+    RunFileError,
+    config_names,
+    objects_of,
+    resolve_choices,
+)
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far, find_models
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunObjects, RunSources, with_states
+from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunObjects, RunSources, put_with_states
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.recording.files import read_document
@@ -51,7 +57,7 @@ class Successor:
     round: int
     scored: ScoredRound | None
     warning: str
-    file: RunFile
+    file: PreparedRun
 
     def __str__(self) -> str:
         score = f" ({criterion_text(it.criterion, it.score, is_named=True)})" if (it := self.scored) else ""
@@ -81,7 +87,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     _check_changes(started, changes, has_data=has_data)
     if not has_data:
         changes["objects"] = objects_of(started).model_dump() | {"base_model": model.name}
-    file = run_of_choices(changes, earlier=started.config)
+    file = resolve_choices(changes, earlier=started.config)
     if not has_data:
         await check_held_back(bus, started, model, file.config)
     if has_data and isinstance(file.sources, RunSources):
@@ -195,19 +201,19 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         earlier_rounds=earlier.earlier_rounds + earlier.round if earlier else 0,
         server_state=await _server_state(bus, started, number) if config.strategy == started.config.strategy else None,
     )
-    file = RunFile(config, sources.model_copy(update={"forked_from": origin}), earlier=started.config)
+    file = PreparedRun(config, sources.model_copy(update={"forked_from": origin}), earlier=started.config)
     has_states = config.keeps_user_state and _meaning_of_state(config) == _meaning_of_state(started.config)
     states = await _user_states(bus, started, number) if has_states else {}
     return Fork(replace(successor, file=file, warning=""), states)
 
 
-async def stored_sources(objects: Objects, fork: Fork) -> RunObjects:
+async def put_fork_sources(objects: Objects, fork: Fork) -> RunObjects:
     """Return the sources of a forked run, after storing a dataset that has the states of its users."""
     sources = fork.sources
     ref = await objects.info(sources.dataset)
     assert ref is not None, "the original run has the same dataset"
     dataset = RunDataset.model_validate_json(await objects.get(ref))
-    ref, _ = await with_states(objects, ref, dataset, fork.states)
+    ref, _ = await put_with_states(objects, ref, dataset, fork.states)
     return sources.model_copy(update={"dataset": ref.name})
 
 

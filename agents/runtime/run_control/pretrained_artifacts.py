@@ -10,15 +10,15 @@ from typing import Final
 
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, STEP_HALF
-from fedbus.artifacts.missing_packages import missing_package
-from fedbus.artifacts.model_input import assumed_pixels
+from fedbus.artifacts.missing_packages import missing_package_error
+from fedbus.artifacts.model_input import pixels_warning
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
 """Image classifier that commands and the dashboard suggest. It knows the 1,000 classes of ImageNet."""
-TRAINED: Final = "head"
+TRAINED_PART: Final = "head"
 """The trained part. All layers before it run only once for each photo."""
-FROZEN: Final = "int8"
+FROZEN_DTYPE: Final = "int8"
 """Format of the frozen layers, which makes them faster than float32, and their download a quarter as large."""
 LEARNING_RATE = 0.05
 """Default for a model that keeps its own head. With higher rates, it forgets more of what it knows."""
@@ -26,7 +26,7 @@ _BUILD = 4
 """Number of this way to build. Increase it if later versions have to build such artifacts again."""
 
 
-def pretrained_artifacts(
+def build_pretrained(
     model: str,
     classes: Sequence[str] | None = None,
     *,
@@ -52,19 +52,19 @@ def pretrained_artifacts(
         from fedbus.artifacts.building.build import Buildable, build_artifacts
         from fedbus.artifacts.sources.image_classifier import load_base
         from fedbus.artifacts.sources.mobilenet import load_mobilenet
-        from fedbus.artifacts.sources.saved_models import model_folder
+        from fedbus.artifacts.sources.saved_models import prepare_model_folder
     except ModuleNotFoundError as error:
-        raise missing_package(error) from error
+        raise missing_package_error(error) from error
     stage(f"loading {model}")
     rate = LEARNING_RATE if classes is None else BuildOptions.learning_rate
-    options = BuildOptions(TRAINED, backbone_dtype=FROZEN, engines=(STEP, STEP_HALF), learning_rate=rate)
-    command = f"fedbus artifacts build --model {model} --train {TRAINED} --backbone-dtype {FROZEN}"
+    options = BuildOptions(TRAINED_PART, backbone_dtype=FROZEN_DTYPE, engines=(STEP, STEP_HALF), learning_rate=rate)
+    command = f"fedbus artifacts build --model {model} --train {TRAINED_PART} --backbone-dtype {FROZEN_DTYPE}"
     base: Buildable
     if model == FEW_PHOTOS_MODEL:
         base = load_mobilenet(classes, stage=stage)
     else:
-        base = load_base(model_folder(model, cache_folder(), report=report), classes=classes, stage=stage)
-    if assumed := assumed_pixels(build_artifacts(base, options, folder, command=command, stage=stage)):
+        base = load_base(prepare_model_folder(model, cache_folder(), report=report), classes=classes, stage=stage)
+    if assumed := pixels_warning(build_artifacts(base, options, folder, command=command, stage=stage)):
         report(assumed)
     return folder
 

@@ -1,7 +1,8 @@
 """Build the config of a run from its settings, and read and write them as run files.
 
-Options, the dashboard's form and Python arguments all become settings with the structure of a run file. ``run_of``
-adds the defaults of the model and the data. ``run_of_choices`` can put the settings of an earlier run between the two.
+Options, the dashboard's form and Python arguments all become settings with the structure of a run file.
+``resolve_settings`` adds the defaults of the model and the data. ``resolve_choices`` can put the settings of an earlier
+run between the two.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from fedbus.agents.core.schemas.setting_list import (
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.runtime.bundled_files import artifacts_folder, is_sample
 from fedbus.agents.runtime.run_control.run_setup import AnySources, RunObjects, RunSources
-from fedbus.artifacts.manifest import SUGGESTED, ArtifactManifest, load_manifest
+from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.data.encodings import parse_toml, read_text
 
@@ -61,8 +62,8 @@ class RunFileError(FedbusError):
 
 
 @dataclass(frozen=True)
-class RunFile:
-    """The contents of a run file: the config, and the sources of data and model.
+class PreparedRun:
+    """A run that can be started: its config, and the sources of its data and model.
 
     ``note`` explains the defaults that depend on the model, in a sentence. It can be empty. ``earlier`` is the config
     of the run that the settings are taken from.
@@ -95,7 +96,7 @@ def read_toml(path: Path) -> dict[str, Any]:
         raise RunFileError(f"{path} is not a valid TOML file: {error}") from None
 
 
-def run_of(content: Settings, folder: Path, where: str = "settings") -> RunFile:
+def resolve_settings(content: Settings, folder: Path, where: str = "settings") -> PreparedRun:
     """Return the run that these settings describe. Missing settings get their defaults.
 
     Args:
@@ -127,7 +128,7 @@ def run_of(content: Settings, folder: Path, where: str = "settings") -> RunFile:
         config = with_defaults(RunConfig.model_validate(content), sample=only_sample)
         labelling = with_absolute_model(config.labelling, folder)
         config = config.model_copy(update={"labelling": labelling})
-        return RunFile(config, sources if objects is None else RunObjects.model_validate(objects), note)
+        return PreparedRun(config, sources if objects is None else RunObjects.model_validate(objects), note)
     except (AttributeError, TypeError) as error:
         raise RunFileError(f"{where}: expected a table of settings: {error}") from None
     except ValidationError as error:
@@ -136,24 +137,24 @@ def run_of(content: Settings, folder: Path, where: str = "settings") -> RunFile:
         ) from None
 
 
-def run_of_choices(
+def resolve_choices(
     choices: Settings, folder: Path = Path(), where: str = "settings", *, earlier: RunConfig | None = None
-) -> RunFile:
+) -> PreparedRun:
     """Return the run for the settings that a user has chosen with options or in a form, after all checks.
 
     Its config lists all settings of the strategy, including the defaults.
 
     Args:
         choices: settings with the names of ``RunConfig``.
-        folder, where: see ``run_of``.
+        folder, where: see ``resolve_settings``.
         earlier: the config of a run whose settings apply unless they are chosen.
 
     Raises:
-        FedbusError: the strategy, one of its settings or the encoding is unknown. See also ``run_of``.
+        FedbusError: the strategy, one of its settings or the encoding is unknown. See also ``resolve_settings``.
     """
     if choices.get("labelling", {}).get("provider") not in (None, "truth"):
         choices = tables_merged(choices, {"labelling": {"error_rate": 0.0}})
-    file = run_of(choices if earlier is None else merge_settings(earlier, choices), folder, where)
+    file = resolve_settings(choices if earlier is None else merge_settings(earlier, choices), folder, where)
     strategy_settings = create_strategy(file.config.strategy, file.config.strategy_settings).model_dump()
     config = file.config.model_copy(update={"strategy_settings": strategy_settings})
     check_settings(config)
@@ -330,7 +331,7 @@ def _describe_defaults(manifest: ArtifactManifest, defaults: Settings) -> str:
         return ""
     if manifest.has_new_head:
         reason = "the model has a new head"
-    elif SUGGESTED in manifest.base:
+    elif SUGGESTED_KEY in manifest.base:
         reason = "the model has random weights"
     else:
         reason = "the model may not know these classes yet"

@@ -40,7 +40,7 @@ from fedbus.agents.runtime.run_control.data_checks import (
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
-from fedbus.bus.objects.store import SHORT
+from fedbus.bus.objects.store import SHORT_BYTES
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_USERS, ObjectName, Ref
@@ -50,7 +50,7 @@ from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples, encode_example
 
 T = TypeVar("T")
 R = TypeVar("R")
-_PARALLEL = 16
+_PARALLEL_WRITES = 16
 """Most groups of users whose examples are stored, or users whose images get a patch, at the same time."""
 _GROUP_SIZE = 50
 """Number of users in a group. If their examples are small, they are stored in batches, which is faster."""
@@ -171,7 +171,7 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
     if depends_on_model(config):
         check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(refs["artifacts"])))
     if forked_from is None:
-        refs["dataset"], dataset = await with_states(bus.objects, refs["dataset"], dataset, {})
+        refs["dataset"], dataset = await put_with_states(bus.objects, refs["dataset"], dataset, {})
     refs["dataset"] = await _without_backdoor(bus, refs["dataset"], dataset)
     return StoredSources(**refs, partition=dataset.partition, forked_from=forked_from)
 
@@ -357,7 +357,7 @@ async def _put_dataset(bus: EventBus, read: ReadSources, partition: str) -> Ref:
 
     async def put(group: Sequence[Sequence[int]]) -> list[Ref]:
         shards = [encode_examples(users.examples[np.asarray(indices)]) for indices in group]
-        if max(map(len, shards)) <= SHORT:
+        if max(map(len, shards)) <= SHORT_BYTES:
             return await bus.objects.put_all(shards, media_type=MEDIA_TYPE)
         return [await bus.objects.put(shard, media_type=MEDIA_TYPE) for shard in shards]
 
@@ -386,8 +386,8 @@ def user_name(index: int, users: int, *, prefix: str = "user") -> str:
 
 
 async def _in_parallel(work: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
-    """Return the results of ``work`` in the order of ``items``, with at most ``_PARALLEL`` running at a time."""
-    slots = asyncio.Semaphore(_PARALLEL)
+    """Return the results of ``work`` in the order of ``items``, with at most ``_PARALLEL_WRITES`` running at a time."""
+    slots = asyncio.Semaphore(_PARALLEL_WRITES)
 
     async def run(item: T) -> R:
         async with slots:
@@ -396,7 +396,7 @@ async def _in_parallel(work: Callable[[T], Awaitable[R]], items: Sequence[T]) ->
     return await gather_or_cancel(map(run, items))
 
 
-async def with_states(
+async def put_with_states(
     objects: Objects, ref: Ref, dataset: RunDataset, states: Mapping[str, Ref]
 ) -> tuple[Ref, RunDataset]:
     """Return the dataset in which users begin with these states, and others without any, and its reference.

@@ -10,7 +10,7 @@ from fedbus.agents.core.rounds.protection_notices import Notice, check_protected
 from fedbus.agents.core.rounds.running_statistics import statistics_warnings
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.data_notices import DataNotice, data_notices, stored_data_notices
-from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_setup import AnySources, DataForModel, RunObjects, RunSources
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
@@ -18,7 +18,7 @@ from fedbus.bus.interface import Objects
 
 
 async def start_notices(
-    file: RunFile, objects: Objects | None = None, *, is_simulated: bool = False, max_upload: int = 0
+    file: PreparedRun, objects: Objects | None = None, *, is_simulated: bool = False, max_upload: int = 0
 ) -> list[Notice]:
     """Return the lines that the operator reads before a run starts. A plain run on the sample has none.
 

@@ -24,12 +24,12 @@ from fedbus.artifacts.exported.inference import InferenceModel, inference_model
 from fedbus.artifacts.exported.pretrained import is_pretrained, read_pretrained
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
-from fedbus.artifacts.weights import read_weights, whole_model
+from fedbus.artifacts.weights import read_weights, whole_model_roles
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import NOTHING, check_output
+from fedbus.bus.process.files import NO_CONTENT, check_output
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.dataset import UNLABELLED, load_dataset
-from fedbus.data.user_dataset import BROKEN_TENSORS
+from fedbus.data.user_dataset import TENSOR_ERRORS
 
 
 class ComparisonError(FedbusError):
@@ -150,7 +150,7 @@ def open_exported(path: Path, artifacts: Path) -> InferenceModel | None:
     if not is_pretrained(path) or (path / MANIFEST_NAME).is_file():
         return None
     manifest = load_manifest(artifacts)
-    files = {role: artifacts / manifest.files[role].path for role in whole_model(manifest)}
+    files = {role: artifacts / manifest.files[role].path for role in whole_model_roles(manifest)}
     base = read_weights(manifest, files, np.fromfile(artifacts / manifest.files[TRAINABLE].path, "<f4"))
     return InferenceModel(inference_model(manifest, files, read_pretrained(path, manifest, base)))
 
@@ -206,7 +206,7 @@ def _read_parameters(path: Path, manifest: ArtifactManifest) -> NDArray[np.float
                 raise ValueError(f"{path.stat().st_size} bytes")
     except KeyError as error:
         raise ComparisonError(f"{path} has no tensor {error}", hint="pass its artifact folder as --artifacts") from None
-    except (OSError, *BROKEN_TENSORS) as error:
+    except (OSError, *TENSOR_ERRORS) as error:
         raise ComparisonError(
             f"{path} does not have {manifest.trainable_count} trainable parameters: {error}",
             hint="pass its artifact folder as --artifacts",
@@ -239,7 +239,7 @@ def check_comparison_outputs(out: Path) -> None:
     check_output(out / "comparison.json", r'\{\s*"classes": \[')
     if not (out / "comparison.json").exists():
         # The content of an SVG does not show which program wrote it. Without a comparison.json beside it, reject any.
-        check_output(out / "comparison.svg", NOTHING)
+        check_output(out / "comparison.svg", NO_CONTENT)
 
 
 def write_comparison(result: ModelComparison, out: Path) -> None:

@@ -25,7 +25,7 @@ from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.exported.inference import inference_model
-from fedbus.artifacts.exported.model_info import BEGINNING, MODEL_INFO, describe_info, model_info
+from fedbus.artifacts.exported.model_info import MODEL_INFO, MODEL_INFO_START, describe_info, model_info
 from fedbus.artifacts.exported.pretrained import (
     CARD,
     find_config,
@@ -37,9 +37,9 @@ from fedbus.artifacts.exported.pretrained import (
     write_state,
     write_tokenizer,
 )
-from fedbus.artifacts.exported.usage import usage
+from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
-from fedbus.artifacts.weights import Weights, read_weights, whole_model
+from fedbus.artifacts.weights import Weights, read_weights, whole_model_roles
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output, sha256_of, temporary_folder, write_atomically
@@ -141,7 +141,7 @@ async def fetched_model(
         raise ManifestError(
             f"another version of fedbus wrote the run's artifacts or dataset: {describe_error(error)}"
         ) from None
-    roles, labelling = whole_model(manifest), started.config.labelling
+    roles, labelling = whole_model_roles(manifest), started.config.labelling
     trained = np.frombuffer(await bus.objects.get(model), "<f4").astype(np.float32)
     with temporary_folder("export") as folder:
         files = {role: folder / role for role in roles}
@@ -205,7 +205,7 @@ def check_model_outputs(out: Path) -> None:
     """
     check_output(out / INFERENCE, r".{0,16}fedbus")
     check_output(out / SCHEMA_NAME, r'\{.*"columns":')
-    check_output(out / MODEL_INFO, BEGINNING)
+    check_output(out / MODEL_INFO, MODEL_INFO_START)
     check_output(out / CARD, f".*{EXPORT_MARK}")
 
 
@@ -296,7 +296,7 @@ def write_model(
     # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.
     is_torch_module = is_own(model.manifest)
     loadable = ExportFormat.SAFETENSORS in forms and not is_torch_module
-    programs = usage(model.manifest, pretrained=loadable, onnx=onnx, scaling=model.scaling, table=model.table)
+    programs = usage_section(model.manifest, pretrained=loadable, onnx=onnx, scaling=model.scaling, table=model.table)
     about = f"{about}\n\n{programs}".rstrip()
     about = f"{about}\n\n{describe_info(model.manifest, model.scaling)}"
     config = find_config(model.manifest, model.weights, bases) if loadable else {}

@@ -18,12 +18,12 @@ from fedbus.agents.tools.analysis.replay.outcome import Objects, first_start
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.files import temporary_folder
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.problems import describe_error
 
 
 @contextlib.contextmanager
-def recorded_held_out(recording: Recording) -> Iterator[HeldOut | None]:
+def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
     """Yield a function that evaluates models on the recording's held-out examples.
 
     Yield ``None`` for a recording without all objects. ``--include all`` records them.

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from fedbus.bus.process.installation import PackageMissingError, install_command, package
+from fedbus.bus.process.installation import PackageMissingError, import_package, install_command
 
 _FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")
 """First characters of texts that a spreadsheet would read as a formula."""
@@ -32,7 +32,7 @@ def as_frame(table: ResultTable) -> Any:
 
 def as_pandas(table: ResultTable) -> Any:
     """Return the table as a ``pandas.DataFrame``."""
-    pandas = package("pandas", "pandas")
+    pandas = import_package("pandas", "pandas")
     types = {float: "float64", int: "int64", datetime: "datetime64[us, UTC]"}
     columns = zip(*table.rows, strict=True) if table.rows else [()] * len(table.columns)
     return pandas.DataFrame(
@@ -46,7 +46,7 @@ def as_pandas(table: ResultTable) -> Any:
 
 def as_polars(table: ResultTable) -> Any:
     """Return the table as a ``polars.DataFrame``."""
-    polars = package("polars", "fedbus[parquet]")
+    polars = import_package("polars", "fedbus[parquet]")
     schema = {name: polars.Datetime("us", "UTC") if kind is datetime else kind for name, kind in table.columns.items()}
     return polars.DataFrame(table.rows, schema=schema, orient="row")
 

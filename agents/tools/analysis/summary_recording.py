@@ -13,7 +13,7 @@ from fedbus.agents.runtime.run_control.run_lookup import find_models
 from fedbus.agents.tools.analysis.replay.outcome import first_start
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.weights import whole_model
+from fedbus.artifacts.weights import whole_model_roles
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.files import RecordingCounts, read_document, record
 from fedbus.bus.schemas.envelope import Stored
@@ -69,6 +69,6 @@ async def _exported_files(bus: EventBus, artifacts: Ref) -> list[Ref]:
     """Return the files that an export of the run's model needs, or none if the model cannot be exported."""
     manifest = await read_document(bus, artifacts, ArtifactManifest)
     try:
-        return [manifest.files[role].ref for role in whole_model(manifest)]
+        return [manifest.files[role].ref for role in whole_model_roles(manifest)]
     except ModelExportError:
         return []

@@ -40,7 +40,14 @@ from fedbus.agents.core.views.user_results import (
 )
 from fedbus.agents.runtime.run_control.run_file import objects_of
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
-from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, RunData, TrainedUpdate, Vector, failed
+from fedbus.agents.tools.simulation.learner import (
+    EngineLearner,
+    RoundInputs,
+    RunData,
+    TrainedUpdate,
+    Vector,
+    failed_update,
+)
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
@@ -177,7 +184,7 @@ class _LoneLearner(EngineLearner):
             try:
                 yield self._measure(task, shared)
             except FedbusError as error:
-                yield failed(task.user, error)
+                yield failed_update(task.user, error)
 
     def _measure(self, task: TaskAssigned, shared: RoundInputs) -> _MeasuredUser:
         examples = self._examples(task)

@@ -46,7 +46,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects, stored_events
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
@@ -156,7 +156,7 @@ async def verify_runs(bus: Bus, runs: Sequence[str]) -> dict[str, Verification]:
     return {run: await _verify(driver, events, Verification(problems=list(gaps))) for run, events in by_run.items()}
 
 
-async def verify_recording(recording: Recording) -> Verification:
+async def verify_recording(recording: RecordingContent) -> Verification:
     """Verify a recorded run like ``verify_run``, except for gaps, which events of other runs leave in a recording."""
     result = Verification(has_updates=recording.include != "summary")
     return await _verify(DryRun(MemoryObjects(recording.objects)), recording.events, result)

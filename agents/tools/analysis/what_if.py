@@ -35,7 +35,7 @@ from fedbus.agents.tools.analysis.replay.outcome import Objects, find_object, pa
 from fedbus.agents.tools.analysis.replay_evaluation import opened_held_out
 from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.bus.errors import FedbusError, ObjectMissingError
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import some_of
 
@@ -244,7 +244,7 @@ class WhatIf:
         ObjectMissingError: the recording has no updates, or its run has not started.
     """
 
-    def __init__(self, recording: Recording) -> None:
+    def __init__(self, recording: RecordingContent) -> None:
         started = recorded_start(recording.events)
         if recording.include == "summary":
             raise ObjectMissingError("the recording has no updates", hint=RECORD_AGAIN_HINT)

@@ -28,8 +28,8 @@ from fedbus.artifacts.manifest import (
     BuildInfo,
     load_manifest,
 )
-from fedbus.artifacts.missing_packages import missing_package
-from fedbus.artifacts.model_input import assumed_pixels, form_of, quantity_of
+from fedbus.artifacts.missing_packages import missing_package_error
+from fedbus.artifacts.model_input import form_of, pixels_warning, quantity_of
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions, parse_mode
 from fedbus.artifacts.progress import Stage
@@ -127,7 +127,7 @@ def build(
         from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
-        raise missing_package(error) from error
+        raise missing_package_error(error) from error
     given = {name: value for name, value in settings.items() if value is not None}
     base: Buildable
     if model is not None:
@@ -166,7 +166,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     try:
         from fedbus.artifacts.sources.image_classifier import load_base
         from fedbus.artifacts.sources.mobilenet import load_mobilenet
-        from fedbus.artifacts.sources.saved_models import model_folder
+        from fedbus.artifacts.sources.saved_models import prepare_model_folder
         from fedbus.artifacts.sources.text_models import (
             is_language_model,
             is_text_classifier,
@@ -174,10 +174,12 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
             load_text_classifier,
         )
     except ModuleNotFoundError as error:
-        raise missing_package(error) from error
+        raise missing_package_error(error) from error
     if model == FEW_PHOTOS_MODEL and quantity is None:
         return load_mobilenet(classes, stage=stage)
-    model = model_folder(model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True))
+    model = prepare_model_folder(
+        model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True)
+    )
     if quantity is None and is_text_classifier(model):
         frozen = parse_mode(options.mode).kind.startswith("head")
         return load_text_classifier(model, classes=classes, tokens=window, frozen=frozen, seed=options.seed)
@@ -220,7 +222,7 @@ def _print_manifest(manifest: ArtifactManifest, directory: Path) -> None:
         rows["outputs"] = f"the model returns probabilities; {loss} the logits before the {activation}"
     if isinstance(spots := manifest.base.get("weak_spots"), list):
         rows["warning"] = "; ".join(map(str, spots))
-    if assumed := assumed_pixels(manifest):
+    if assumed := pixels_warning(manifest):
         rows["pixels"] = assumed
     if norms := _describe_batch_norms(manifest):
         rows["batch norm"] = norms

@@ -17,7 +17,7 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data, pre
 from fedbus.agents.tools.cli import labels
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import (
-    SHOWN,
+    SHOWN_NAMES,
     print_line,
     print_prepared,
     progress_of_steps,
@@ -26,12 +26,12 @@ from fedbus.agents.tools.cli.data_messages import (
 )
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.settings import SampleSettings
-from fedbus.artifacts.model_input import model_input
+from fedbus.artifacts.model_input import read_model_input
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 from fedbus.data.fashion_mnist import DEFAULT_SOURCE
 from fedbus.data.images import json_files
-from fedbus.data.partition import SCHEMES, class_counts, partition
+from fedbus.data.partition import SCHEMES_HELP, class_counts, partition
 from fedbus.data.plots import counts_table, draw_counts
 from fedbus.data.preparing.options import Option, Preparation, options_of
 from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
@@ -115,7 +115,7 @@ def prepare(
     if is_format_open:
         suggest_training(request, prepared)
     if manifest.image is not None and is_format_open:
-        if manifest.classes == model_input(DEFAULT_ARTIFACTS).classes:
+        if manifest.classes == read_model_input(DEFAULT_ARTIFACTS).classes:
             ignored = ", so its images have the format of this model in spite of --for-new-model"
             print_line(
                 f"the default model can train on this dataset{ignored if request.for_new_model else ''}; to prepare it "
@@ -219,7 +219,7 @@ def duplicates(
     )
     if report.unreadable:
         print_line(f"{len(report.unreadable)} files could not be compared")
-    for file in report.unreadable[:SHOWN]:
+    for file in report.unreadable[:SHOWN_NAMES]:
         print_line(f"  {Path(file.folder) / file.path}: {file.reason}")
     if out is not None:
         # ASCII escapes preserve file names that are not valid UTF-8.
@@ -234,7 +234,7 @@ def partition_command(
     dataset: Annotated[Path, typer.Argument(help="Dataset folder.")],
     users: Annotated[int, typer.Option(min=1, help="Number of users to partition the examples across.")] = 100,
     examples: Annotated[int, typer.Option("--examples", min=1, help=all_settings()["images_per_user"].help)] = 20,
-    scheme: Annotated[str, typer.Option(help=f"Partition scheme: {SCHEMES}.")] = "iid",
+    scheme: Annotated[str, typer.Option(help=f"Partition scheme: {SCHEMES_HELP}.")] = "iid",
     seed: Annotated[int, typer.Option(min=0, help="Random seed. The same seed gives the same result.")] = 0,
     out: Annotated[
         Path | None, typer.Option("--out", "-o", help="Write the example ids of each user to this JSON file.")

@@ -19,9 +19,9 @@ from fedbus.data.image_format import ImageFormat
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
 from fedbus.data.wording import Progress, printable, some_of
 
-SHOWN = 10
+SHOWN_NAMES = 10
 """Maximum number of names or skipped files that a message lists."""
-ARTIFACTS = "vit-head"
+SUGGESTED_FOLDER = "vit-head"
 """Artifact folder in the suggested commands."""
 
 
@@ -31,9 +31,9 @@ def print_line(text: str) -> None:
 
 
 def print_names(heading: str, names: Sequence[str]) -> None:
-    """Print the first ``SHOWN`` names after a heading, or nothing if there are no names."""
+    """Print the first ``SHOWN_NAMES`` names after a heading, or nothing if there are no names."""
     if names:
-        print_line(f"{heading} {some_of(names, SHOWN)}")
+        print_line(f"{heading} {some_of(names, SHOWN_NAMES)}")
 
 
 def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = True) -> None:
@@ -50,7 +50,7 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         print_line(f"{size}, each with a quantity")
     elif manifest.classes:
         # A short list of classes reveals misspelt ones.
-        named = f": {some_of(manifest.classes)}" if len(manifest.classes) <= SHOWN else ""
+        named = f": {some_of(manifest.classes)}" if len(manifest.classes) <= SHOWN_NAMES else ""
         share = "all" if not unlabelled else labelled or "none"
         print_line(f"{size}, {share} labelled with one of {number_of(len(manifest.classes), 'classes')}{named}")
     else:
@@ -60,10 +60,10 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         print_names("  without a label:", unlabelled)
         seen = {entry.label for entry in manifest.images}
         print_names("  no example of:", [name for name in manifest.classes if name not in seen])
-    for skipped in manifest.skipped[:SHOWN]:
+    for skipped in manifest.skipped[:SHOWN_NAMES]:
         print_line(f"  skipped {skipped.source}: {skipped.reason}")
-    if len(manifest.skipped) > SHOWN:
-        print_line(f"  and {len(manifest.skipped) - SHOWN} more; the manifest lists all")
+    if len(manifest.skipped) > SHOWN_NAMES:
+        print_line(f"  and {len(manifest.skipped) - SHOWN_NAMES} more; the manifest lists all")
 
 
 def print_prepared(prepared: PreparedData) -> None:
@@ -111,8 +111,8 @@ def suggest_build(request: Preparation, dataset: Path) -> None:
     """Print the commands that build a large model for the classes of images, and prepare the images for it."""
     users = shlex.quote(str(dataset))
     print_line("To train a large model instead, build it for these classes, and prepare the images again for it:")
-    print_line(f"  fedbus artifacts build --model {DEFAULT_MODEL} --train head --labels {users} -o {ARTIFACTS}")
-    print_line(f"  {prepare_command(replace(request, model=Path(ARTIFACTS), for_new_model=False))}")
+    print_line(f"  fedbus artifacts build --model {DEFAULT_MODEL} --train head --labels {users} -o {SUGGESTED_FOLDER}")
+    print_line(f"  {prepare_command(replace(request, model=Path(SUGGESTED_FOLDER), for_new_model=False))}")
 
 
 def prepare_command(request: Preparation) -> str:

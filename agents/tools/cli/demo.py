@@ -23,7 +23,7 @@ from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
-from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -37,7 +37,7 @@ from fedbus.agents.tools.analysis.model_export import (
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.cli.console import console, errors, print_notice
-from fedbus.agents.tools.cli.demo_folder import DATA, STATE, demo_folder
+from fedbus.agents.tools.cli.demo_folder import DATA_FOLDER, STATE_FOLDER, demo_folder
 from fedbus.agents.tools.cli.demo_summary import short_summary, summarised_round
 from fedbus.agents.tools.cli.expected_time import expected_time
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
@@ -74,7 +74,7 @@ NO_CLIENT = "no client is connected; open the dashboard at the address above and
 """This message names no command, because other commands do not find the gateway of a demo."""
 MOST_RECORDED_BYTES = 256 << 20
 """Largest size of all updates that a demo records."""
-NEWEST = "newest"
+NEWEST_FOLDER = "newest"
 """Folder of the newest model, if another one is the best."""
 
 
@@ -135,7 +135,7 @@ def demo(
             console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
         labels_held_out = is_raw(data) and labelling.provider != "truth"
 
-        def announce(file: RunFile) -> None:
+        def announce(file: PreparedRun) -> None:
             print_defaults(file)
             print_notices(without_waiting(start_notices(file)))
             if not continues and (
@@ -143,7 +143,7 @@ def demo(
             ):
                 _print(expected)
 
-        file = RunPreparer(TerminalListener(), out / DATA).prepare(request, announce)
+        file = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, announce)
         config, sources = file.config, file.files
         # Find errors in the data before anything is started.
         read_sources(config, sources)
@@ -187,7 +187,11 @@ def written_models(view: RunView) -> dict[Path, tuple[int, str]]:
     is_worse = view.best is not None and view.best.round == 0
     rank = "the best that was trained" if is_worse else "the best one"
     models = {Path(): (best.round, f"the model of round {best.round}, {rank}")}
-    return models if best.round == newest else models | {Path(NEWEST): (newest, f"the newest model (round {newest})")}
+    return (
+        models
+        if best.round == newest
+        else models | {Path(NEWEST_FOLDER): (newest, f"the newest model (round {newest})")}
+    )
 
 
 async def _demo(
@@ -205,13 +209,13 @@ async def _demo(
     """Run the demo and return the run's final status."""
     _print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
     # With the same tokens, a tab that stayed open during an interruption continues.
-    agreed = shared_connection(out / STATE)
-    async with running_system(out / STATE, out / "logs", gateway_port=port, agreed=agreed) as system:
+    agreed = shared_connection(out / STATE_FOLDER)
+    async with running_system(out / STATE_FOLDER, out / "logs", gateway_port=port, agreed=agreed) as system:
         console.print(f"clients {mix}; dashboard: {system.connection.page(f'runs/{run}')}", soft_wrap=True)
         system.start_clients(mix, threads=threads)
         started_clients = StartedClients(mix, out / "logs", none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
-            started = await _started(bus, run, config, sources)
+            started = await _start_once(bus, run, config, sources)
             # The report's table repeats the last frame, so the frame is erased.
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):
@@ -263,7 +267,7 @@ async def _record(bus: Bus, view: RunView, path: Path) -> None:
         )
 
 
-async def _started(bus: Bus, run: str, config: RunConfig, sources: RunSources) -> RunStarted:
+async def _start_once(bus: Bus, run: str, config: RunConfig, sources: RunSources) -> RunStarted:
     """Start the run and its first round, unless that happened before an interruption."""
     stored = await bus.find(events_of_type(RunStarted.TYPE, run))
     if stored is not None and isinstance(stored.event.data, RunStarted):

@@ -16,12 +16,12 @@ from fedbus.agents.core.schemas.setting_list import Settings, flat
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.bus.process.files import write_atomically
 
-STATE = "state"
+STATE_FOLDER = "state"
 """Folder below that of a demo, with the broker's data. It exists until the demo has ended."""
-DATA = "data"
+DATA_FOLDER = "data"
 """Folder below that of a demo, with the data that it has prepared."""
 _COMMAND = "command.json"
-"""File in ``STATE`` that describes the command."""
+"""File in ``STATE_FOLDER`` that describes the command."""
 
 
 class DemoFolder(NamedTuple):
@@ -63,7 +63,7 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     """
     options = {name: str(value) for name, value in flat(settings)}
     demo = _new_or_interrupted(out, options)
-    state = demo.out / STATE
+    state = demo.out / STATE_FOLDER
     state.mkdir(parents=True, exist_ok=True)
     record = _Demo(run=demo.run, options=options, process=os.getpid())
     write_atomically(state / _COMMAND, record.model_dump_json().encode())
@@ -73,7 +73,7 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
         raise
     except BaseException:
         if not demo.continues:
-            shutil.rmtree(demo.out / DATA, ignore_errors=True)
+            shutil.rmtree(demo.out / DATA_FOLDER, ignore_errors=True)
         _remove_state(demo.out)
         raise
     _remove_state(demo.out)
@@ -82,7 +82,7 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
 def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder:
     for folder in [out] if out else sorted(Path("runs").glob("demo-*"), reverse=True):
         with contextlib.suppress(OSError, ValidationError):
-            demo = _Demo.model_validate_json((folder / STATE / _COMMAND).read_bytes())
+            demo = _Demo.model_validate_json((folder / STATE_FOLDER / _COMMAND).read_bytes())
             if demo.options == options and not demo.is_running():
                 return DemoFolder(demo.run, folder, continues=True)
     run = new_run_name("demo")
@@ -92,7 +92,7 @@ def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder
 
 
 def _remove_state(folder: Path) -> None:
-    shutil.rmtree(folder / STATE, ignore_errors=True)
+    shutil.rmtree(folder / STATE_FOLDER, ignore_errors=True)
     # A demo that failed at once leaves nothing.
     with contextlib.suppress(OSError):
         folder.rmdir()

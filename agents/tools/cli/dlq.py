@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.rounds.open_runs import over, unknown
+from fedbus.agents.core.rounds.open_runs import finished_run_sentence, unknown_run_sentence
 from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunStarted
 from fedbus.agents.runtime.run_control.run_lookup import end_of
 from fedbus.agents.tools.analysis.text_tables import plain_table
@@ -170,10 +170,10 @@ async def _why_settled(bus: Bus, letter: DeadLetter) -> str | None:
     if stored is None or not isinstance(request := stored.event.data, RoundStarted):
         return None
     if (ended := await end_of(bus, request.run)) is not None:
-        return over(request.run, ended)
+        return finished_run_sentence(request.run, ended)
     if await bus.find(filter_of(RoundPlanned, run=request.run, round=str(request.round))) is not None:
         return f"round {request.round} of run {request.run} has started since"
     # If the broker has lost events, the run may exist although its ``run.started`` is missing.
     if await bus.find(events_of_type(RunStarted.TYPE, request.run)) is None and not bus.unreadable:
-        return unknown(request.run)
+        return unknown_run_sentence(request.run)
     return None

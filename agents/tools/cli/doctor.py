@@ -25,7 +25,7 @@ from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.artifacts.engines import installed_builds, repair_command
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.bus.broker.connect import UPGRADE, check_server_version
+from fedbus.bus.broker.connect import UPGRADE_HINT, check_server_version
 from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.server import check_port_free, find_nats_server
 from fedbus.bus.errors import FedbusError, ServerTooOldError
@@ -117,7 +117,7 @@ async def _broker() -> Finding:
     try:
         async with open_connection(settings, name="doctor", wait_s=BROKER_S, on_waiting=None) as link:
             if warning := check_server_version(link.server_version, link.settings.place):
-                return Finding(name, False, warning, UPGRADE, needed=False)
+                return Finding(name, False, warning, UPGRADE_HINT, needed=False)
             return Finding(name, True, f"nats-server {link.server_version} at {link.settings.place}")
     except FedbusError as error:
         return Finding(name, False, error.message, error.hint, needed=isinstance(error, ServerTooOldError))

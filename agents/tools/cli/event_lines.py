@@ -35,7 +35,7 @@ from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import first_of
 
@@ -178,7 +178,7 @@ def _labelling_line(view: RunView) -> str | None:
 
 def task_type_of(view: RunView) -> str:
     """Return the run's task type."""
-    return view.started.config.kind if view.started else DEFAULT_KIND
+    return view.started.config.kind if view.started else DEFAULT_TASK_TYPE
 
 
 def noun_of(view: RunView) -> str:

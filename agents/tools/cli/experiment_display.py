@@ -18,7 +18,13 @@ from fedbus.agents.tools.cli.console import console, errors, one_line
 from fedbus.agents.tools.cli.interruption import Interruption
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.terminal_layout import bar, clock, is_plain
-from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, RunElsewhere, Step, simulate_runs
+from fedbus.agents.tools.experiments.execution import (
+    ExperimentProgress,
+    RunDone,
+    RunElsewhere,
+    RunProgress,
+    simulate_runs,
+)
 from fedbus.agents.tools.experiments.measures import FORMS, measures_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, notices_of
 from fedbus.agents.tools.experiments.recordings import RunRecordings
@@ -119,7 +125,7 @@ class ExperimentDisplay:
         self._summarised: tuple[int, str] = (0, "")
         """The number of ended runs at the last call of ``summary``, and its text."""
 
-    def apply(self, step: Step) -> None:
+    def apply(self, step: RunProgress) -> None:
         """Show a step."""
         self.progress.apply(step)
         if isinstance(step, RunElsewhere):

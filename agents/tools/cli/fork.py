@@ -14,9 +14,9 @@ from fedbus.agents.core.schemas.setting import parse_settings
 from fedbus.agents.core.schemas.setting_list import nested
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
-from fedbus.agents.runtime.run_control.from_run import Fork, fork_of, stored_sources
+from fedbus.agents.runtime.run_control.from_run import Fork, fork_of, put_fork_sources
 from fedbus.agents.runtime.run_control.run_commands import begin_run, new_run_name
-from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.console import console
@@ -96,7 +96,7 @@ def parse_changes(texts: list[str]) -> dict[str, Any]:
 
 async def _copied(
     run: str, choice: RoundChoice, settings: dict[str, Any], folder: Path
-) -> tuple[RunFile, CopiedSources]:
+) -> tuple[PreparedRun, CopiedSources]:
     """Return the settings of the fork, and copy what it needs into memory and ``folder``."""
     async with opened_run(run, command="fork") as source:
         bus, started = source.bus, source.started
@@ -107,7 +107,7 @@ async def _copied(
         for ref in new.states.values():
             await copies.objects.put(await bus.objects.get(ref))
     _print_start(new)
-    sources = await stored_sources(copies.objects, new)
+    sources = await put_fork_sources(copies.objects, new)
     return replace(new.successor.file, sources=sources), copies
 
 
@@ -117,7 +117,7 @@ async def _start_live(run: str, name: str, choice: RoundChoice, settings: dict[s
             raise typer.BadParameter("--live continues runs of the running fedbus, not recordings")
         new = await fork_of(source.bus, source.started, choice, settings)
         print_notices(await start_notices(new.successor.file, source.bus.objects))
-        await begin_run(source.bus, name, new.config, await stored_sources(source.bus.objects, new), first_round=True)
+        await begin_run(source.bus, name, new.config, await put_fork_sources(source.bus.objects, new), first_round=True)
         _print_start(new)
         console.print(f"{name} has started: fedbus watch {name}", soft_wrap=True)
         await report_if_not_started(source.bus, name)

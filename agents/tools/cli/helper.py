@@ -22,7 +22,7 @@ from fedbus.agents.runtime.machine import is_this_machine
 from fedbus.agents.runtime.settings import ProcessSettings, variable
 from fedbus.agents.tools.cli.clients import Gateway, find_gateway
 from fedbus.bus.process.logs import configure
-from fedbus.bus.process.tasks import GONE_S, set_by_signals, until
+from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
 from fedbus.bus.schemas.subjects import valid_token
 
 log = logging.getLogger(__name__)
@@ -85,5 +85,5 @@ def _address(gateway: str, token: str, name: str) -> Address:
 
 async def _serve(helper: Helper) -> None:
     stop = asyncio.Event()
-    with set_by_signals(stop, gone_s=GONE_S):
-        await until(stop, helper.serve())
+    with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
+        await run_until(stop, helper.serve())

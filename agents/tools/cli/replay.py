@@ -20,7 +20,7 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.measures import Measure
-from fedbus.agents.core.strategies.registry import ALLOWED
+from fedbus.agents.core.strategies.registry import STRATEGIES_VARIABLE
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.tools.analysis.replay import ROLES, replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
@@ -32,7 +32,7 @@ from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import NO_UPDATES, recording_path
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import check_output, write_atomically
-from fedbus.bus.recording.files import Recording, load_recording
+from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.bus.recording.lines import FORMAT
 
 SHOWN_DIFFERENCES = 50
@@ -103,7 +103,9 @@ def replay(
     """
     roles = [role for role in ROLES if role in (agent or ROLES)]
     # This variable lists the modules and classes that a recording may import as its strategy.
-    os.environ[ALLOWED] = ",".join([*filter(None, [os.environ.get(ALLOWED)]), *(strategy or ())])
+    os.environ[STRATEGIES_VARIABLE] = ",".join(
+        [*filter(None, [os.environ.get(STRATEGIES_VARIABLE)]), *(strategy or ())]
+    )
     if unknown := set(agent or ()) - set(ROLES):
         raise typer.BadParameter(f"{', '.join(sorted(unknown))} is not one of {', '.join(ROLES)}")
     if number is not None and EACH not in (without or ()):
@@ -176,7 +178,7 @@ def replay(
         console.print(f"final model {outcome.final_model or 'none'}: identical to the recorded one", soft_wrap=True)
 
 
-def other_strategies(recording: Recording, names: Sequence[str]) -> list[str]:
+def other_strategies(recording: RecordingContent, names: Sequence[str]) -> list[str]:
     """Return the strategies to aggregate with instead of the recorded one.
 
     If the run used a class of its operator, the names of the class and of its module are left out. They only allow the
@@ -190,7 +192,9 @@ def other_strategies(recording: Recording, names: Sequence[str]) -> list[str]:
     return [name for name in names if name not in allowed]
 
 
-def _print_what_if(recording: Recording, other: OtherAggregation, *, number: int | None, out: Path | None) -> None:
+def _print_what_if(
+    recording: RecordingContent, other: OtherAggregation, *, number: int | None, out: Path | None
+) -> None:
     """Print how another aggregation changes the models of a recording, and write the table to a CSV file.
 
     Args:

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.labeller.costs import shutdown_notice
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.from_run import Successor, successor_of
-from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import console, print_notice, print_progress
@@ -77,7 +77,7 @@ def request_of(
     return RunRequest(settings, conventions)
 
 
-def prepare_in_terminal(request: RunRequest) -> RunFile:
+def prepare_in_terminal(request: RunRequest) -> PreparedRun:
     """Prepare a run with progress bars, and print the choices. This raises the errors of ``RunPreparer.prepare``."""
     listener = TerminalListener(print_progress) if request.conventions is RUN_FILE else TerminalListener()
     return RunPreparer(listener).prepare(request, print_defaults)
@@ -115,7 +115,7 @@ def print_notices(notices: Iterable[Notice]) -> None:
         (print_notice if notice.is_warning else print_progress)(spelled(notice.text))
 
 
-def print_defaults(file: RunFile) -> None:
+def print_defaults(file: PreparedRun) -> None:
     """Print which defaults the model has changed, and a warning if OpenAI shuts down the model that labels."""
     labelling = file.config.labelling
     if file.note:

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
-from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
@@ -84,7 +84,7 @@ async def _check_can_start(run: str) -> None:
         await check_free(bus, run)
 
 
-async def _run_start(run: str, file: RunFile, start_round: bool) -> None:
+async def _run_start(run: str, file: PreparedRun, start_round: bool) -> None:
     async with connected("cli", writes=True) as bus:
         await _begin(bus, run, file, start_round)
 
@@ -97,7 +97,9 @@ async def _start_from(
         await _begin(bus, run, new.file, start_round, successor=new)
 
 
-async def _begin(bus: Bus, run: str, file: RunFile, start_round: bool, *, successor: Successor | None = None) -> None:
+async def _begin(
+    bus: Bus, run: str, file: PreparedRun, start_round: bool, *, successor: Successor | None = None
+) -> None:
     config = file.config
     print_notices(await start_notices(file, bus.objects))
     started = await begin_run(bus, run, config, file.sources, first_round=start_round)

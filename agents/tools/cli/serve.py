@@ -34,7 +34,7 @@ from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import ClientMix, ClientMixError, parse_clients
 from fedbus.agents.tools.system.local_system import System, make_streams, metrics_host, running_system
 from fedbus.agents.tools.system.settings import SystemSettings
-from fedbus.bus.broker.cluster import embedded_cluster, places
+from fedbus.bus.broker.cluster import choose_members, embedded_cluster
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, REPLICAS
 from fedbus.bus.process.logs import configure, without_login
 from fedbus.bus.process.tasks import background
@@ -244,7 +244,9 @@ def broker(
 
 async def _broker(store: Path, port: int, cluster: int) -> None:
     connection = shared_connection(store)
-    async with embedded_cluster(store / "nats", places(cluster), port=port, passwords=connection.passwords) as servers:
+    async with embedded_cluster(
+        store / "nats", choose_members(cluster), port=port, passwords=connection.passwords
+    ) as servers:
         connection = connection.model_copy(update={"nats_url": servers.url})
         connection.write(store)
         await make_streams(connection, replicas=servers.replicas)

@@ -17,7 +17,7 @@ from fedbus.agents.core.views.user_results import NoUserResultsError, UserResult
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
-from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -51,7 +51,7 @@ from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Wor
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.tools.simulation.devices import FLEETS
 from fedbus.agents.tools.simulation.engine_choice import torch_device
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, needs_predictions, simulate
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, reason_for_predictions, simulate
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.process.files import temporary_folder
@@ -159,11 +159,11 @@ class Outputs:
 
 
 def simulate_and_write(
-    run: str, file: RunFile, options: SimulationOptions, copies: CopiedSources | None, outputs: Outputs
+    run: str, file: PreparedRun, options: SimulationOptions, copies: CopiedSources | None, outputs: Outputs
 ) -> None:
     """Simulate a run with a progress bar, print its summary, and write the outputs. Exit with 1 if it failed."""
     print_notices(without_waiting(start_notices(file, copies.objects if copies else None, is_simulated=True)))
-    if not options.predictions and (reason := needs_predictions(file.config)):
+    if not options.predictions and (reason := reason_for_predictions(file.config)):
         errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
     with _progress(file.config.rounds) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
@@ -179,7 +179,7 @@ def simulate_and_write(
 
 async def _from_run(
     options: dict[str, Any], run: str, choice: RoundChoice, folder: Path
-) -> tuple[RunFile, CopiedSources]:
+) -> tuple[PreparedRun, CopiedSources]:
     """Return the settings of a run that starts from a model of another one, and copy what it needs."""
     async with opened_run(run, command="simulate") as source:
         new = await successor_of_options(source.bus, source.started, choice, options)

@@ -25,7 +25,7 @@ from fedbus.agents.tools.experiments.results import SweepResults, check_tables, 
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.state_file import StateWriter
-from fedbus.agents.tools.experiments.sweep_file import Sweep, read_sweep_file
+from fedbus.agents.tools.experiments.sweep_file import SweepPlan, read_sweep_file
 from fedbus.agents.tools.starting.preparer import RunPreparer
 
 
@@ -78,7 +78,9 @@ def sweep(
     raise typer.Exit(code)
 
 
-def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: RunMeasure, workers: int | None) -> int:
+def _simulate(
+    planned: SweepPlan, folder: Path, recordings: RunRecordings, measure: RunMeasure, workers: int | None
+) -> int:
     """Simulate the runs, print and write their results, and return the exit code."""
     writer = StateWriter(folder, planned, recordings, measure)
     state, interrupted = simulate_and_show(
@@ -104,7 +106,7 @@ def _simulate(planned: Sweep, folder: Path, recordings: RunRecordings, measure: 
     return INTERRUPTED if interrupted else int(bool(state.problems))
 
 
-def _list(planned: Sweep, recordings: RunRecordings) -> None:
+def _list(planned: SweepPlan, recordings: RunRecordings) -> None:
     print_notices(notices_of(planned.runs))
     runs = {run.digest: run for run in planned.runs}
     for run in planned.runs_by_seed:

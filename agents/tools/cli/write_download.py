@@ -11,7 +11,7 @@ from zipfile import ZipFile
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, ModelUnknownError, RunUnknownError, find_run
 from fedbus.agents.tools.analysis.model_export import ExportFormat, fetched_model, write_model
 from fedbus.agents.tools.cli.report import rounds_csv, save_report
-from fedbus.agents.tools.dashboard.downloads import REFUSED, UNKNOWN
+from fedbus.agents.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -38,9 +38,9 @@ async def write(broker: BusSettings, run: str, number: int | None, file: Path) -
 
 
 if __name__ == "__main__":
-    order = json.load(sys.stdin)
+    request = json.load(sys.stdin)
     try:
-        asyncio.run(write(BusSettings(**order["broker"]), order["run"], order["round"], Path(order["file"])))
+        asyncio.run(write(BusSettings(**request["broker"]), request["run"], request["round"], Path(request["file"])))
     except FedbusError as error:
         sys.stdout.write(f"{error.message}{f' ({error.hint})' if error.hint else ''} [{error.code}]\n")
-        sys.exit(UNKNOWN if isinstance(error, RunUnknownError | ModelUnknownError) else REFUSED)
+        sys.exit(EXIT_UNKNOWN if isinstance(error, RunUnknownError | ModelUnknownError) else EXIT_REFUSED)

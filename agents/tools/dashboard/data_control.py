@@ -14,9 +14,9 @@ from starlette.responses import FileResponse, JSONResponse, Response
 from fedbus.agents.gateway.request_body import Body, read_body, read_bytes
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.tools.dashboard.data_folder import DataFolder, DataUnknownError, Entry
-from fedbus.agents.tools.dashboard.data_jobs import SUMMARY_FILE, UNLABELLED, DataJobs, JobRequest, JobStatus
-from fedbus.agents.tools.dashboard.run_control import MayNotSteerError
-from fedbus.artifacts.manifest import SUGGESTED, load_manifest
+from fedbus.agents.tools.dashboard.data_jobs import SUMMARY_FILE, UNLABELLED_FILE, DataJobs, JobRequest, JobStatus
+from fedbus.agents.tools.dashboard.run_control import MayNotManageError
+from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 
@@ -121,11 +121,11 @@ class DataControl:
         """Check that runs can use uploaded data.
 
         Raises:
-            MayNotSteerError: the gateway cannot start runs.
+            MayNotManageError: the gateway cannot start runs.
             UploadsUnavailableError: the gateway cannot store files.
         """
         if not self._may_manage_runs:
-            raise MayNotSteerError
+            raise MayNotManageError
         await asyncio.to_thread(self.folder.check)
 
     async def _entry(self, request: Request) -> Entry:
@@ -154,7 +154,7 @@ class DataControl:
 
     def _model(self, entry: Entry) -> dict[str, Any] | None:
         """Return the name, the reason and the size of the model for an upload, if a run can train it."""
-        if (self.folder.folder(entry.id) / UNLABELLED).exists():
+        if (self.folder.folder(entry.id) / UNLABELLED_FILE).exists():
             return None
         try:
             manifest = load_manifest(self.folder.sources(entry.id).artifacts, verify=False)
@@ -162,6 +162,6 @@ class DataControl:
             return None
         return {
             "name": manifest.model.architecture,
-            "reason": manifest.base.get(SUGGESTED, ""),
+            "reason": manifest.base.get(SUGGESTED_KEY, ""),
             "parameters": manifest.trainable_count,
         }

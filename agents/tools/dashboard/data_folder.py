@@ -18,7 +18,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.run_control.data_summary import DataSummary
-from fedbus.agents.tools.dashboard.data_jobs import MODEL, PREPARED, SOURCE, SUMMARY_FILE
+from fedbus.agents.tools.dashboard.data_jobs import MODEL, PREPARED_FOLDER, SOURCE, SUMMARY_FILE
 from fedbus.agents.tools.dashboard.settings_form import LabelledSources
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
@@ -31,11 +31,11 @@ log = logging.getLogger(__name__)
 ENTRY_FILE = "entry.json"
 """Description of an upload, in its folder."""
 ID = re.compile(r"[0-9a-f]{16}")
-UNFINISHED = timedelta(hours=24)
+UNFINISHED_LIFETIME = timedelta(hours=24)
 """Time after which an upload that was not completed is deleted. A person may continue it after a night."""
 MAX_PART = 255
 """Maximum bytes of a file or folder name on Linux."""
-DEEPEST = 32
+MAX_DEPTH = 32
 """Maximum number of folders above a file. Datasets have at most five or so."""
 
 
@@ -159,7 +159,7 @@ class DataFolder:
 
     def expiry(self, entry: Entry) -> datetime:
         """Return when an upload is deleted if it is not used before."""
-        return entry.used + (timedelta(days=self._settings.data_days) if entry.is_complete else UNFINISHED)
+        return entry.used + (timedelta(days=self._settings.data_days) if entry.is_complete else UNFINISHED_LIFETIME)
 
     def begin(self, name: str, files: int, size: int) -> Entry:
         """Create an upload for this number of files and of bytes.
@@ -220,7 +220,7 @@ class DataFolder:
         with contextlib.suppress(OSError, ValidationError):
             photos = DataSummary.model_validate_json((folder / SUMMARY_FILE).read_bytes()).photos
         labeller = LabelledSources.labeller if photos is None else photos.labeller
-        return LabelledSources(artifacts=folder / MODEL, users=folder / PREPARED / USERS, labeller=labeller)
+        return LabelledSources(artifacts=folder / MODEL, users=folder / PREPARED_FOLDER / USERS, labeller=labeller)
 
     def write(self, id: str, body: bytes) -> None:
         """Write the parts of files that are in the body of a request. A part that was sent before is replaced.
@@ -298,7 +298,7 @@ def safe_path(path: str) -> PurePosixPath:
         UploadError: the path would leave the folder, or no file can have it.
     """
     parts = path.split("/")
-    is_long = len(parts) > DEEPEST or any(len(part.encode("utf-8", "surrogatepass")) > MAX_PART for part in parts)
+    is_long = len(parts) > MAX_DEPTH or any(len(part.encode("utf-8", "surrogatepass")) > MAX_PART for part in parts)
     if is_long or "\0" in path or any(part in ("", ".", "..") for part in parts):
         raise UploadError(f"a file cannot be stored under the name {_short(path)}", hint="rename it")
     return PurePosixPath(path)

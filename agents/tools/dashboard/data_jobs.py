@@ -19,27 +19,30 @@ from pydantic import ValidationError
 
 from fedbus.bus.schemas.values import Frozen
 
-SOURCE, SUMMARY_FILE, PREPARED, MODEL = "source", "summary.json", "prepared", "model"
+SOURCE, SUMMARY_FILE, PREPARED_FOLDER, MODEL = "source", "summary.json", "prepared", "model"
 """Names in the folder of an upload: its files, the summary of the prepared data, their datasets, and a link to the
 folder of their model."""
-UNLABELLED = "unlabelled"
+UNLABELLED_FILE = "unlabelled"
 """Name of an empty file in that folder while the held-out photos still need labels of the run's labeller."""
 log = logging.getLogger(__name__)
 LONGEST_S = 3_600.0
 """Seconds after which a preparation is stopped. One of a hundred thousand photos takes some minutes."""
 MAX_LINE = 1 << 20
 """Maximum bytes of one report of the process."""
-PREPARE, LABEL = "fedbus.agents.tools.dashboard.data_worker", "fedbus.agents.tools.dashboard.label_upload"
+PREPARE_PROGRAM, LABEL_PROGRAM = (
+    "fedbus.agents.tools.dashboard.data_worker",
+    "fedbus.agents.tools.dashboard.label_upload",
+)
 """Programs that prepare data and label held-out photos."""
 NICENESS = 10
 """How far their priority is below that of the gateway. Gateway and clients have deadlines, and go first."""
 _SECRETS = ("FEDBUS_", "NATS_", "OPENAI_", "OTEL_")
-"""Prefixes of variables that ``PREPARE`` does not get. It reads files from outside, and needs no login."""
+"""Prefixes of variables that ``PREPARE_PROGRAM`` does not get. It reads files from outside, and needs no login."""
 _FOR_LABELS = ("FEDBUS_LABELLER_", "FEDBUS_LABELS_", "OPENAI_")
-"""Prefixes of those that ``LABEL`` gets nevertheless: the settings of the labeller, and its key."""
+"""Prefixes of those that ``LABEL_PROGRAM`` gets nevertheless: the settings of the labeller, and its key."""
 
 
-class Problem(Frozen):
+class JobProblem(Frozen):
     """Why a preparation or the model failed.
 
     If the data can be read in several ways, ``option`` decides, and ``choices`` are its values as far as known. If
@@ -67,7 +70,7 @@ class JobStatus(Frozen):
     done: int = 0
     total: int | None = None
     is_prepared: bool = False
-    problem: Problem | None = None
+    problem: JobProblem | None = None
 
 
 class JobRequest(Frozen):
@@ -140,9 +143,13 @@ class DataJobs:
                 continue
             try:
                 async with asyncio.timeout(LONGEST_S):
-                    await _run_process(job, PREPARE)
-                    if (job.request.folder / UNLABELLED).exists() and job.report.problem is None and not job.is_stopped:
-                        await _run_process(job, LABEL, _FOR_LABELS)
+                    await _run_process(job, PREPARE_PROGRAM)
+                    if (
+                        (job.request.folder / UNLABELLED_FILE).exists()
+                        and job.report.problem is None
+                        and not job.is_stopped
+                    ):
+                        await _run_process(job, LABEL_PROGRAM, _FOR_LABELS)
             except TimeoutError:
                 job.report = _failed(f"the preparation took longer than {LONGEST_S / 60:.0f} minutes and was stopped")
             finally:
@@ -196,4 +203,4 @@ async def _run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> No
 
 
 def _failed(message: str, *, is_prepared: bool = False) -> JobStatus:
-    return JobStatus(is_prepared=is_prepared, problem=Problem(code="preparation_failed", message=message))
+    return JobStatus(is_prepared=is_prepared, problem=JobProblem(code="preparation_failed", message=message))

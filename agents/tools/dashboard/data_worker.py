@@ -24,18 +24,18 @@ from typing import Any, TypeVar
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
-from fedbus.agents.runtime.run_control.data_defaults import artifacts_for
-from fedbus.agents.runtime.run_control.data_summary import SHOWN_COLUMNS, SMALL, PhotoChoices, summarise
+from fedbus.agents.runtime.run_control.data_defaults import ensure_artifacts
+from fedbus.agents.runtime.run_control.data_summary import SHOWN_COLUMNS, SMALL_MODEL, PhotoChoices, summarise
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.dashboard.data_jobs import (
     MODEL,
-    PREPARED,
+    PREPARED_FOLDER,
     SOURCE,
     SUMMARY_FILE,
-    UNLABELLED,
+    UNLABELLED_FILE,
+    JobProblem,
     JobRequest,
     JobStatus,
-    Problem,
 )
 from fedbus.agents.tools.starting.raw_sources import photo_classes, prepare_raw
 from fedbus.agents.tools.starting.request import (
@@ -57,7 +57,7 @@ from fedbus.data.preparing.parts import read_json_parts
 from fedbus.data.wording import Progress
 
 T = TypeVar("T")
-UNPACKED = "unpacked"
+UNPACKED_FOLDER = "unpacked"
 """Folder of the files of a ZIP archive, until all of them are unpacked."""
 REPORT_S = 0.2
 """Seconds between two reports of progress, so that the gateway does not read thousands of them."""
@@ -128,13 +128,13 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     """
     chosen = {name: str(request.options.get(name, "")) for name in (MODEL_OPTION, LABELLER_OPTION)}
     options = _read_options({name: value for name, value in request.options.items() if name not in chosen})
-    out = request.folder / PREPARED
-    for name in (SUMMARY_FILE, MODEL, UNLABELLED):
+    out = request.folder / PREPARED_FOLDER
+    for name in (SUMMARY_FILE, MODEL, UNLABELLED_FILE):
         (request.folder / name).unlink(missing_ok=True)
     source, left_out = _source(request.folder, UploadListener(report).progress)
     report(JobStatus(stage="reading the files"))
     photos = None if (classes := photo_classes(source, options)) is None else choose(classes, chosen)
-    model = None if photos is None or photos.model == SMALL else photos.model
+    model = None if photos is None or photos.model == SMALL_MODEL else photos.model
     preparation = Preparation(source, out, name=request.name, **vars(options))
     try:
         has_labels = photos is None or photos.labeller == TRUTH
@@ -152,13 +152,13 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     if photos is not None:
         summary = summary.model_copy(update={"photos": photos})
         if photos.labeller != TRUTH:
-            (request.folder / UNLABELLED).touch()
+            (request.folder / UNLABELLED_FILE).touch()
     if pretrained is not None:
         (request.folder / MODEL).symlink_to(pretrained)
     write_atomically(request.folder / SUMMARY_FILE, summary.model_dump_json().encode())
     if pretrained is None:
         _choose_model(prepared.folders[0], request, report)
-    elif not (request.folder / UNLABELLED).exists():
+    elif not (request.folder / UNLABELLED_FILE).exists():
         # Otherwise, the process that labels the held-out photos reports this.
         report(JobStatus(is_prepared=True))
 
@@ -170,7 +170,7 @@ def _choose_model(dataset: Path, request: JobRequest, report: Callable[[JobStatu
     """
     report(JobStatus(is_prepared=True, stage="choosing a model"))
     try:
-        artifacts = artifacts_for(
+        artifacts = ensure_artifacts(
             dataset,
             report=lambda line: None,
             stage=lambda text: report(JobStatus(is_prepared=True, stage=f"building a model: {text}")),
@@ -202,11 +202,11 @@ def _read_options(options: Mapping[str, Any]) -> SourceOptions:
         raise PreparationError(describe_error(error)) from None
 
 
-def problem_of(error: FedbusError, request: JobRequest) -> Problem:
+def problem_of(error: FedbusError, request: JobRequest) -> JobProblem:
     """Return an error in the form in which the dashboard gets it."""
     question = {"option": error.option, "choices": error.choices} if isinstance(error, QuestionError) else {}
     message, hint = (_without_folder(text, request) for text in (error.message, error.hint))
-    return Problem.model_validate({"code": error.code, "message": message, "hint": hint, **question})
+    return JobProblem.model_validate({"code": error.code, "message": message, "hint": hint, **question})
 
 
 def _without_folder(text: str, request: JobRequest) -> str:
@@ -223,7 +223,7 @@ def _source(folder: Path, progress: Progress) -> tuple[Path, tuple[str, ...]]:
     source = content_of(folder / SOURCE)
     if not is_archive(source):
         return source, ()
-    unpacked = folder / UNPACKED
+    unpacked = folder / UNPACKED_FOLDER
     # An earlier attempt may have been interrupted.
     shutil.rmtree(unpacked, ignore_errors=True)
     result = unpack(source, unpacked, progress=progress)
@@ -239,7 +239,7 @@ def choose(classes: Sequence[str], chosen: Mapping[str, str]) -> PhotoChoices:
         QuestionError: a choice is impossible.
     """
     labellers = (*((TRUTH,) if classes else ()), f"{_CLASSIFIER}{EXAMPLE_MODEL}", "openai")
-    models = (*((SMALL, FEW_PHOTOS_MODEL) if classes else ()), DEFAULT_MODEL)
+    models = (*((SMALL_MODEL, FEW_PHOTOS_MODEL) if classes else ()), DEFAULT_MODEL)
     labeller = chosen[LABELLER_OPTION] or labellers[0]
     # An image classifier can only name its own classes, which DEFAULT_MODEL has, too.
     model = chosen[MODEL_OPTION] or (DEFAULT_MODEL if labeller.startswith(_CLASSIFIER) else models[0])
@@ -247,11 +247,11 @@ def choose(classes: Sequence[str], chosen: Mapping[str, str]) -> PhotoChoices:
         raise asking_again("no folders name the classes of these photos", LABELLER_OPTION, labellers)
     if labeller not in (TRUTH, "openai"):
         _check_name(labeller.removeprefix(_CLASSIFIER), LABELLER_OPTION, labellers)
-    if model == SMALL and not classes:
+    if model == SMALL_MODEL and not classes:
         raise asking_again("a small model needs a folder of photos for each class", MODEL_OPTION, models)
     if model == FEW_PHOTOS_MODEL and labeller != TRUTH:
         raise asking_again("this model learns only from the names of the photos' folders", MODEL_OPTION, models)
-    if model != SMALL:
+    if model != SMALL_MODEL:
         _check_name(model, MODEL_OPTION, models)
     return PhotoChoices(model=model, labeller=labeller, models=models, labellers=labellers)
 

@@ -23,7 +23,7 @@ from fedbus.bus.process.files import temporary_folder
 FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
 WRITER = "fedbus.agents.tools.cli.write_download"
 """The program that writes the files."""
-REFUSED, UNKNOWN = 3, 4
+EXIT_REFUSED, EXIT_UNKNOWN = 3, 4
 """Its exit codes for a file that it cannot write, and for an unknown run or round. It prints the reason."""
 WRITING_S = 300.0
 """Seconds that a request waits for earlier files and for its own."""
@@ -56,20 +56,20 @@ class Downloads:
     async def _written(self, file: Path, run: str, round: int | None = None) -> Response:
         settings = self._bus.connection.settings
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
-        order = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file)})
+        request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file)})
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", WRITER), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
         )
         try:
             with contextlib.suppress(ProcessLookupError):
                 os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
-            reason, _ = await process.communicate(order.encode())
+            reason, _ = await process.communicate(request.encode())
         finally:
             if process.returncode is None:
                 process.kill()
                 await process.wait()
-        if process.returncode in (REFUSED, UNKNOWN):
-            return PlainTextResponse(reason, 404 if process.returncode == UNKNOWN else 400)
+        if process.returncode in (EXIT_REFUSED, EXIT_UNKNOWN):
+            return PlainTextResponse(reason, 404 if process.returncode == EXIT_UNKNOWN else 400)
         if process.returncode:
             return PlainTextResponse("the file was not written; check the gateway's log and its free memory\n", 500)
         return FileResponse(file, filename=f"{run}-{file.name}", headers={"Cache-Control": "no-store"})

@@ -11,7 +11,13 @@ from collections.abc import Callable
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_summary import DataSummary
-from fedbus.agents.tools.dashboard.data_jobs import PREPARED, SUMMARY_FILE, UNLABELLED, JobRequest, JobStatus
+from fedbus.agents.tools.dashboard.data_jobs import (
+    PREPARED_FOLDER,
+    SUMMARY_FILE,
+    UNLABELLED_FILE,
+    JobRequest,
+    JobStatus,
+)
 from fedbus.agents.tools.dashboard.data_worker import LABELLER_OPTION, UploadListener, asking_again, problem_of, serve
 from fedbus.agents.tools.starting.raw_sources import label_held_out
 from fedbus.bus.errors import FedbusError
@@ -30,12 +36,12 @@ def label(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     try:
         if spec.provider == "openai":
             LabellerSettings().api_key(other_labeller=_KEY_BELONGS)
-        label_held_out(request.folder / PREPARED / HELD_OUT, spec, UploadListener(report, spec.model))
+        label_held_out(request.folder / PREPARED_FOLDER / HELD_OUT, spec, UploadListener(report, spec.model))
     except FedbusError as error:
         question = asking_again(error, LABELLER_OPTION, photos.labellers)
         report(JobStatus(is_prepared=True, problem=problem_of(question, request)))
     else:
-        (request.folder / UNLABELLED).unlink()
+        (request.folder / UNLABELLED_FILE).unlink()
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.request_body import Body, OrderError, read_body
+from fedbus.agents.gateway.request_body import Body, InvalidRequestError, read_body
 from fedbus.agents.runtime.machine import is_loopback, network_addresses
 from fedbus.agents.runtime.run_control.from_run import check_held_back
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
@@ -55,7 +55,7 @@ INVITED_CLIENTS, INVITED_H = 20, 12
 """Number of devices and hours for which an invitation is valid: a class or a workshop, for one day."""
 
 
-class MayNotSteerError(FedbusError):
+class MayNotManageError(FedbusError):
     """The gateway does not have the operator's login."""
 
     code = "may_not_steer"
@@ -149,7 +149,7 @@ class RunControl:
         result = await self._read(new, await self._basis(new.like, new.data, new.settings.get(BEGINS_WITH.name)))
         if (run := result.run) is None:
             field, problem = next(iter(result.problems.items()))
-            raise OrderError(f"{field}: {problem}" if field else problem, hint="correct it in the form")
+            raise InvalidRequestError(f"{field}: {problem}" if field else problem, hint="correct it in the form")
         work = self._as_operator(lambda bus: begin_run(bus, name, run.config, run.sources, first_round=True))
         # This reads and hashes data and model. A separate event loop in a thread keeps the gateway responsive.
         await asyncio.to_thread(asyncio.run, work)
@@ -197,7 +197,7 @@ class RunControl:
 
         Raises:
             FedbusError: the earlier run or the upload cannot be found.
-            OrderError: the choice is unknown.
+            InvalidRequestError: the choice is unknown.
             ModelUnknownError: the choice is the best model, but no model of the run was evaluated.
         """
         if upload:
@@ -208,7 +208,7 @@ class RunControl:
         if chosen is None:
             return started
         if chosen not in MODELS:
-            raise OrderError(f"a run cannot start with {chosen!r}", hint=f"choose one of {', '.join(MODELS)}")
+            raise InvalidRequestError(f"a run cannot start with {chosen!r}", hint=f"choose one of {', '.join(MODELS)}")
         available = await find_models(self._driver.bus, started)
         return started.model_copy(update={"base_model": available.models[available.pick(MODELS[chosen])]})
 
@@ -227,7 +227,7 @@ class RunControl:
     async def _as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
         settings = self._driver.bus.connection.settings
         if not self._driver.settings.may_manage_runs(settings):
-            raise MayNotSteerError
+            raise MayNotManageError
         if self._password is not None:
             login: Mapping[str, object] = {
                 "user": OPERATOR,
@@ -243,15 +243,15 @@ def reachable(address: str, listens_on: str) -> str:
     """Return the dashboard's URL for other devices.
 
     Raises:
-        OrderError: other devices cannot reach the gateway, or ``address`` is not a URL.
+        InvalidRequestError: other devices cannot reach the gateway, or ``address`` is not a URL.
     """
     parts = urlsplit(address)
     if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise OrderError("the address of the dashboard is not a valid URL")
+        raise InvalidRequestError("the address of the dashboard is not a valid URL")
     if not is_loopback(parts.hostname):
         return address
     if is_loopback(listens_on):
-        raise OrderError(
+        raise InvalidRequestError(
             "only this machine can reach the gateway", hint="let it listen for others, too: fedbus up --host 0.0.0.0"
         )
     port = f":{parts.port}" if parts.port else ""

@@ -30,7 +30,13 @@ from fedbus.agents.core.schemas.setting_list import (
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, UserExamples, manifest_in, partition_for
 from fedbus.agents.runtime.run_control.data_notices import unused_in
-from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, objects_of, run_of_choices, settings_toml
+from fedbus.agents.runtime.run_control.run_file import (
+    PreparedRun,
+    RunFileError,
+    objects_of,
+    resolve_choices,
+    settings_toml,
+)
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources
 from fedbus.agents.tools.starting.preparer import RunPreparer
@@ -99,7 +105,7 @@ class FormResult:
     A problem that does not belong to one field has an empty name. ``notices`` are for the operator of a valid run.
     """
 
-    run: RunFile | None
+    run: PreparedRun | None
     problems: Mapping[str, str] = dataclasses.field(default_factory=dict)
     notices: Sequence[Notice] = ()
 
@@ -224,10 +230,10 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
         return FormResult(None, {"": f"{error.message} ({error.hint})" if error.hint else error.message})
 
 
-def _run_of_form(choices: Settings, basis: RunStarted | RunSources) -> RunFile:
+def _run_of_form(choices: Settings, basis: RunStarted | RunSources) -> PreparedRun:
     """Return the run with these settings, after a check that its data can be partitioned."""
     if isinstance(basis, RunStarted):
-        return run_of_choices({**choices, "objects": objects_of(basis).model_dump()}, earlier=basis.config)
+        return resolve_choices({**choices, "objects": objects_of(basis).model_dump()}, earlier=basis.config)
     settings = tables_merged(choices, {"sources": {"artifacts": basis.artifacts, "data": basis.users}})
     run = RunPreparer().prepare(RunRequest(settings, FORM))
     config, scheme = run.config, choices["sources"]["partition"]
@@ -290,7 +296,7 @@ def _by_field(error: ValidationError) -> Iterator[tuple[str, str]]:
         yield name, describe_error(single).removeprefix(f"{name}: ")
 
 
-def as_file(run: RunFile) -> str:
+def as_file(run: PreparedRun) -> str:
     """Return the equivalent run file for ``fedbus run start --config``."""
     return settings_toml(run.config, run.sources if isinstance(run.sources, RunObjects | RunSources) else None)
 

@@ -27,7 +27,13 @@ from fedbus.agents.runtime.run_control.run_file import objects_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, with_digest
 from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete, simulate, start_and_label
+from fedbus.agents.tools.simulation.simulate import (
+    SimulatedBus,
+    SimulationOptions,
+    run_to_end,
+    simulate,
+    start_and_label,
+)
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.bus import MemoryBus
@@ -58,7 +64,7 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     """Simulate a baseline. Also return events with its models and the original users, to measure each of these."""
     objects = MemoryObjects()
     bus = MemoryBus(EventLog(InOrder().clock), objects)
-    started = complete(start_and_label(bus, name, run.config, run.sources, Simulated()))
+    started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated()))
     events = list(bus.log)
     pooled = _pooled(run, started, events, objects)
     only = {

@@ -14,7 +14,7 @@ import numpy as np
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER
-from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.agents.tools.analysis.text_tables import TextTable
@@ -56,7 +56,7 @@ def runs_of(folds: Sequence[Fold]) -> list[PlannedRun]:
 
 
 def plan_folds(
-    file: RunFile,
+    file: PreparedRun,
     folds: int | str,
     folder: Path,
     *,

@@ -34,7 +34,7 @@ from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
 from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings, run_name
 from fedbus.agents.tools.experiments.scores import RunScores, write_users
 from fedbus.agents.tools.experiments.shown import deciding_measure
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, check_workers, complete, simulate
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, check_workers, run_to_end, simulate
 from fedbus.agents.tools.simulation.workers import START_METHOD, use_one_thread
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
@@ -90,7 +90,7 @@ class RunElsewhere:
     run: PlannedRun
 
 
-Step = RunBegan | RunAdvanced | RunDone | RunElsewhere
+RunProgress = RunBegan | RunAdvanced | RunDone | RunElsewhere
 
 
 @dataclass
@@ -107,7 +107,7 @@ def simulate_runs(
     workers: int | None = None,
     *,
     stop: Callable[[], bool] = lambda: False,
-) -> Iterator[Step]:
+) -> Iterator[RunProgress]:
     """Simulate the runs that have no recording yet, and yield each step.
 
     Runs with the same digest are simulated once, also by experiments that use the folder at the same time. If the
@@ -203,7 +203,7 @@ class _Processes:
         self._running[here] = _Running(run, process, workers, time.monotonic())
         return run
 
-    def steps(self) -> Iterator[Step]:
+    def steps(self) -> Iterator[RunProgress]:
         """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield what they report."""
         for connection in wait(list(self._running), STOP_CHECK_S):
             assert isinstance(connection, Connection)
@@ -278,7 +278,7 @@ def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers
             if run.config.held_back:
                 # First, so that a recording of such a run always has this file. A process with torch cannot fork.
                 write_users(simulated.bus, list(events), path, 1 if run.speed.engine else workers)
-            complete(record_run(simulated.bus, name, path, include="summary"))
+            run_to_end(record_run(simulated.bus, name, path, include="summary"))
     except FedbusError as error:
         problem = f"{error.message} ({error.hint})" if error.hint else error.message
     except Exception:
@@ -357,7 +357,7 @@ class ExperimentProgress:
         names = {run.digest: run.name for run in self.runs}
         return {names[digest]: why for digest, why in self.problems.items()}
 
-    def apply(self, step: Step) -> None:
+    def apply(self, step: RunProgress) -> None:
         """Apply a step of the execution."""
         digest = step.run.digest
         match step:

@@ -34,7 +34,7 @@ from fedbus.agents.tools.experiments.shown import (
     notes_on,
     stall_notes,
 )
-from fedbus.agents.tools.experiments.sweep_file import Sweep, SweepEntry, as_central, in_words, shared_labels
+from fedbus.agents.tools.experiments.sweep_file import SweepEntry, SweepPlan, as_central, in_words, shared_labels
 from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
 from fedbus.data.plots import MAX_COLUMNS
 
@@ -60,7 +60,7 @@ class SweepResults:
         lead: the measure that decides which settings are the best.
     """
 
-    sweep: Sweep
+    sweep: SweepPlan
     scores: Mapping[str, RunScores]
     lead: RunMeasure = FINAL
 
@@ -234,7 +234,7 @@ def column_name(dimensions: Sequence[str], wanted: Sequence[str], labels: Sequen
     return ", ".join(in_words(name, labels[dimensions.index(name)]) for name in wanted)
 
 
-def _rows(sweep: Sweep) -> list[tuple[tuple[str, ...], list[SweepEntry]]]:
+def _rows(sweep: SweepPlan) -> list[tuple[tuple[str, ...], list[SweepEntry]]]:
     """Return the labels of each row, and its entry in each column. Rows with the same baselines share a central row."""
     places = [[dimension.name for dimension in sweep.dimensions].index(name) for name in sweep.rows]
     rows: dict[tuple[str, ...], list[SweepEntry]] = {}

@@ -40,11 +40,11 @@ from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.tables import results_table
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.experiments.measures import COSTS, RunMeasure
-from fedbus.agents.tools.simulation.simulate import complete
+from fedbus.agents.tools.simulation.simulate import run_to_end
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import write_atomically
-from fedbus.bus.recording.lines import malformed, numbered_lines, parse_header, upgrade_event
+from fedbus.bus.recording.lines import line_error, numbered_lines, parse_header, upgrade_event
 from fedbus.bus.schemas.envelope import Stored, event_of
 
 K = TypeVar("K")
@@ -210,7 +210,7 @@ def read_scores(path: Path) -> RunScores:
                 elif isinstance(event.data, RunStarted) and event.data.users <= MAX_USERS:
                     types.add(ImagesLabelled.TYPE.encode())
         except (ValueError, KeyError, TypeError, FedbusError) as error:
-            raise malformed(path, number, str(error)) from None
+            raise line_error(path, number, str(error)) from None
     if not {RunStarted, ModelEvaluated, RunFinished} <= {type(stored.event.data) for stored in events}:
         raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint="simulate the run again")
     scores = replace(scores_of(events, details), recording=path)
@@ -333,7 +333,7 @@ def write_users(bus: EventBus, events: Sequence[Stored], recording: Path, worker
     """Measure the users on their held-back examples, and write a row for each. The file is empty if none has any."""
     text = ""
     with suppress(NoUserResultsError):
-        text = as_csv(results_table(complete(measure_users(bus, events, alone=False, workers=workers))))
+        text = as_csv(results_table(run_to_end(measure_users(bus, events, alone=False, workers=workers))))
     recording.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(users_file(recording), text.encode())
 

@@ -16,7 +16,7 @@ from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, cell_text
 from fedbus.agents.tools.experiments.scores import RunScores
-from fedbus.agents.tools.experiments.sweep_file import Sweep
+from fedbus.agents.tools.experiments.sweep_file import SweepPlan
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
@@ -85,7 +85,7 @@ class SweepState(Frozen):
 class StateWriter:
     """Writes the state of a sweep into its folder, at most once every ``WRITE_S`` seconds."""
 
-    def __init__(self, folder: Path, sweep: Sweep, recordings: RunRecordings, measure: RunMeasure = FINAL) -> None:
+    def __init__(self, folder: Path, sweep: SweepPlan, recordings: RunRecordings, measure: RunMeasure = FINAL) -> None:
         self._folder, self._sweep, self._recordings = folder, sweep, recordings
         self._lead = measure
         self._measure: Any = next((name for name, basic in BASIC_MEASURES.items() if basic == measure), "final")

@@ -31,7 +31,7 @@ MAX_SEED = 2**32
 """Seeds are smaller, because events contain them as 32 bits."""
 RUNS = "run"
 """Name of the dimension whose values are the entries of ``[[runs]]``."""
-OWN = ("grid", "runs", "seeds", "short", "rows", "columns", "metric", CENTRAL)
+SWEEP_KEYS = ("grid", "runs", "seeds", "short", "rows", "columns", "metric", CENTRAL)
 """Keys of a sweep file that a run file does not have, besides ``devices`` and those of ``Speed``."""
 
 
@@ -178,7 +178,7 @@ class SweepEntry:
 
 
 @dataclass(frozen=True)
-class Sweep:
+class SweepPlan:
     """All runs of a sweep.
 
     Attributes:
@@ -206,7 +206,7 @@ class Sweep:
 
 def read_sweep_file(
     path: Path, *, short: bool = False, preparer: RunPreparer | None = None, changes: Settings | None = None
-) -> Sweep:
+) -> SweepPlan:
     """Read a sweep file. Relative paths start at its folder. This raises the same errors as ``sweep_of``.
 
     Args:
@@ -220,7 +220,7 @@ def with_changes(content: Settings, changes: Settings) -> dict[str, Any]:
     return {**content, **{name: value for name, value in changes.items() if value}}
 
 
-def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: RunPreparer | None = None) -> Sweep:
+def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: RunPreparer | None = None) -> SweepPlan:
     """Return the runs that a sweep file describes.
 
     Args:
@@ -244,7 +244,7 @@ def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: 
     rows = [name for name in _names(content, "rows", names) if name not in columns]
     if not isinstance(central := content.get(CENTRAL, False), bool):
         raise RunFileError(f"{CENTRAL} is true or false, not {central!r}")
-    sweep = Sweep(
+    sweep = SweepPlan(
         tuple(dimensions),
         tuple(entries),
         (*rows, *(name for name in names if name not in (*rows, *columns))),
@@ -254,7 +254,7 @@ def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: 
     return _with_central(sweep) if central else sweep
 
 
-def _with_central(sweep: Sweep) -> Sweep:
+def _with_central(sweep: SweepPlan) -> SweepPlan:
     """Return the sweep with a further entry for each distinct central baseline of its entries.
 
     Raises:
@@ -275,7 +275,7 @@ def _with_central(sweep: Sweep) -> Sweep:
     return replace(sweep, entries=tuple(entries))
 
 
-def shared_labels(sweep: Sweep, entries: Sequence[SweepEntry], names: Sequence[str]) -> tuple[str, ...]:
+def shared_labels(sweep: SweepPlan, entries: Sequence[SweepEntry], names: Sequence[str]) -> tuple[str, ...]:
     """Return the labels that these entries have in each named dimension. The text is empty if they have all of them."""
     texts = {}
     for at, dimension in enumerate(sweep.dimensions):
@@ -304,7 +304,7 @@ def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[N
     changes = _table(content, "short") if short else {}
     if short and not changes:
         raise RunFileError("the sweep has no short form", hint="write its settings under [short]")
-    if useless := [name for name in OWN if name in changes and name not in ("grid", "seeds")]:
+    if useless := [name for name in SWEEP_KEYS if name in changes and name not in ("grid", "seeds")]:
         raise RunFileError(
             f"[short] cannot replace {useless[0]}",
             hint="write settings, seeds or lists under [short.grid]",
@@ -315,8 +315,8 @@ def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[N
         if any(dimension.name == RUNS for dimension in dimensions):
             raise RunFileError(f"the grid has the dimension {RUNS}, as [[runs]] does", hint="rename that of the grid")
         dimensions.insert(0, named_choices(RUNS, _list(content, "runs")))
-    base = config_names(nested({name: value for name, value in content.items() if name not in OWN}))
-    last = config_names(nested({name: value for name, value in changes.items() if name not in OWN}))
+    base = config_names(nested({name: value for name, value in content.items() if name not in SWEEP_KEYS}))
+    last = config_names(nested({name: value for name, value in changes.items() if name not in SWEEP_KEYS}))
     for dimension in dimensions:
         if dimension.name in ("seed", "seeds"):
             raise RunFileError("seeds do not belong in the grid", hint="write seeds = 5 above [grid]")

@@ -17,7 +17,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.build import RoundReport
 from fedbus.agents.tools.exports.exporter import round_metrics, settings, time_of
 from fedbus.agents.tools.exports.trackers import TrackerRefusedError, connect_directly, errors_of
-from fedbus.bus.process.installation import package
+from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.logs import without_login
 
 EXTRA = "fedbus[mlflow]"
@@ -39,11 +39,11 @@ class Export:
         os.environ.setdefault("MLFLOW_HTTP_REQUEST_MAX_RETRIES", "0")
         # The operator asked for an export and not for MLflow's usage reports.
         os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
-        self._entities = package("mlflow.entities", EXTRA)
-        self._client = package("mlflow.tracking", EXTRA).MlflowClient
-        self._limits = package("mlflow.utils.validation", EXTRA)
-        self._requests = package("requests.exceptions", EXTRA)
-        package("sqlalchemy", EXTRA)
+        self._entities = import_package("mlflow.entities", EXTRA)
+        self._client = import_package("mlflow.tracking", EXTRA).MlflowClient
+        self._limits = import_package("mlflow.utils.validation", EXTRA)
+        self._requests = import_package("requests.exceptions", EXTRA)
+        import_package("sqlalchemy", EXTRA)
         self._uri = os.environ.get("MLFLOW_TRACKING_URI") or f"sqlite:///{self._folder / 'mlflow.db'}"
         self._shown = without_login(self._uri)
         is_server = self._shown.startswith("http")

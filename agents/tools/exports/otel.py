@@ -19,7 +19,7 @@ from fedbus.agents.tools.analysis.report.build import RoundReport
 from fedbus.agents.tools.exports.trackers import connect_directly
 from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.installation import package
+from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.logs import without_login
 
 BATCH_SIZE = 512
@@ -43,13 +43,13 @@ class Export:
     """
 
     def __init__(self, run: str, folder: Path) -> None:
-        self._sdk = package("opentelemetry.sdk.trace", TRACE_EXTRA)
-        self._api = package("opentelemetry.trace", TRACE_EXTRA)
-        resources = package("opentelemetry.sdk.resources", TRACE_EXTRA)
+        self._sdk = import_package("opentelemetry.sdk.trace", TRACE_EXTRA)
+        self._api = import_package("opentelemetry.trace", TRACE_EXTRA)
+        resources = import_package("opentelemetry.sdk.resources", TRACE_EXTRA)
         self._resource = resources.Resource.create({"service.name": "fedbus"})
         url = TraceSettings().url
         connect_directly(url)
-        self._sender = package(TRACE_SENDER, TRACE_EXTRA).OTLPSpanExporter(endpoint=url)
+        self._sender = import_package(TRACE_SENDER, TRACE_EXTRA).OTLPSpanExporter(endpoint=url)
         self._sent: set[int] = set()
         self._sending = threading.Lock()
         self._url = without_login(url)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_polars
 from fedbus.agents.tools.exports.files import TableFiles
-from fedbus.bus.process.installation import package
+from fedbus.bus.process.installation import import_package
 
 EXTRA = "fedbus[parquet]"
 
@@ -18,7 +18,7 @@ class Export(TableFiles):
     ENDING = ".parquet"
 
     def __init__(self, run: str, folder: Path) -> None:
-        self._polars = package("polars", EXTRA)
+        self._polars = import_package("polars", EXTRA)
         super().__init__(run, folder)
 
     def encode(self, table: ResultTable) -> bytes:

@@ -12,7 +12,7 @@ from typing import Any
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.build import RoundReport
 from fedbus.agents.tools.exports.exporter import round_metrics, settings, time_of
-from fedbus.bus.process.installation import package
+from fedbus.bus.process.installation import import_package
 
 EXTRA = "fedbus[tensorboard]"
 CONFIG_TAG = "config"
@@ -25,11 +25,11 @@ class Export:
     def __init__(self, run: str, folder: Path) -> None:
         self._run = run
         self._folder = folder / run
-        self._events = package("tensorboard.compat.proto.event_pb2", EXTRA)
-        self._loaders = package("tensorboard.backend.event_processing.event_file_loader", EXTRA)
-        self._scalars = package("tensorboard.plugins.scalar.summary_v2", EXTRA)
-        self._texts = package("tensorboard.plugins.text.summary_v2", EXTRA)
-        self._writers = package("tensorboard.summary.writer.event_file_writer", EXTRA)
+        self._events = import_package("tensorboard.compat.proto.event_pb2", EXTRA)
+        self._loaders = import_package("tensorboard.backend.event_processing.event_file_loader", EXTRA)
+        self._scalars = import_package("tensorboard.plugins.scalar.summary_v2", EXTRA)
+        self._texts = import_package("tensorboard.plugins.text.summary_v2", EXTRA)
+        self._writers = import_package("tensorboard.summary.writer.event_file_writer", EXTRA)
         self.hint = f"tensorboard --logdir {shlex.quote(str(folder))}"
 
     def begin(self, view: RunView) -> None:
@@ -67,7 +67,7 @@ class Export:
         assert view.started_at is not None
         if not file.is_file():
             return False
-        damaged = package("google.protobuf.message", EXTRA).DecodeError
+        damaged = import_package("google.protobuf.message", EXTRA).DecodeError
         try:
             # The first event is the version of the format, the second the config.
             first = list(islice(self._loaders.LegacyEventFileLoader(str(file)).Load(), 2))

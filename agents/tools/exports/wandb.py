@@ -20,7 +20,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.build import RoundReport
 from fedbus.agents.tools.exports.exporter import round_metrics, settings
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
-from fedbus.bus.process.installation import package
+from fedbus.bus.process.installation import import_package
 
 PROJECT = "fedbus"
 START_TIME_KEY = "fedbus.started"
@@ -43,7 +43,7 @@ class Export:
     def __init__(self, run: str, folder: Path) -> None:
         self._run = run
         self._folder = folder
-        self._wandb = package("wandb", EXTRA)
+        self._wandb = import_package("wandb", EXTRA)
         self._mode = os.environ.get("WANDB_MODE") or ("online" if os.environ.get("WANDB_API_KEY") else "offline")
         self.hint = f"project {PROJECT}"
 
@@ -108,7 +108,7 @@ class Export:
         Otherwise, ``wandb.init`` would continue that run. The request also checks the key and the connection.
         ``wandb.init`` reports such errors only after 90 seconds.
         """
-        missing = package("wandb.apis.public.runs", EXTRA).RunNotFoundError
+        missing = import_package("wandb.apis.public.runs", EXTRA).RunNotFoundError
         try:
             existing = self._wandb.Api().run(f"{PROJECT}/{self._run}")
         except Exception as error:
@@ -156,8 +156,8 @@ def _earlier_folders(folder: Path, run: str) -> Iterator[tuple[Path, Mapping[str
 
 
 def _config(file: Path) -> dict[str, Any]:
-    record = package("wandb.proto.wandb_internal_pb2", EXTRA).Record
-    damaged = package("google.protobuf.message", EXTRA).DecodeError
+    record = import_package("wandb.proto.wandb_internal_pb2", EXTRA).Record
+    damaged = import_package("google.protobuf.message", EXTRA).DecodeError
     try:
         with file.open("rb") as stream:
             for content in _records(stream):

@@ -75,7 +75,7 @@ class Phone:
 
 
 @dataclass
-class Model:
+class RoundModel:
     """A model of the lesson, and how it was made.
 
     Attributes:
@@ -129,7 +129,7 @@ class Classroom:
     artifacts: Ref | None = None
     step: Step = "join"
     phones: dict[str, Phone] = field(default_factory=dict)
-    models: list[Model] = field(default_factory=list)
+    models: list[RoundModel] = field(default_factory=list)
     test_photos: dict[str, int] = field(default_factory=dict)
     training: Training = "stopped"
     is_in_round: bool = False
@@ -158,7 +158,7 @@ class Classroom:
         pairs = zip(self.things, things, strict=False)
         return len(things) == len(self.things) and all(new == old or new not in self.things for old, new in pairs)
 
-    def open(self, things: Sequence[str], artifacts: Ref, untrained: Model) -> None:
+    def open(self, things: Sequence[str], artifacts: Ref, untrained: RoundModel) -> None:
         """Open the lesson, or start again with other things. That removes the test photos."""
         self.check_things(things)
         self.things, self.artifacts, self.models = tuple(things), artifacts, [untrained]
@@ -250,7 +250,7 @@ class Classroom:
             phone.progress = "learning" if phone in ready else None
         return ready
 
-    def end_round(self, phones: Sequence[Phone], result: Model | str) -> None:
+    def end_round(self, phones: Sequence[Phone], result: RoundModel | str) -> None:
         """End a round with its model, or with the reason why it has none. Then the next round repeats it."""
         self.is_in_round, self.failure = False, result if isinstance(result, str) else ""
         for phone in phones:
@@ -258,7 +258,7 @@ class Classroom:
             if phone.progress != "sent":
                 # A phone that is awake gets another view, and is back with its next request.
                 phone.progress, phone.seen = None, -inf
-        if isinstance(result, Model):
+        if isinstance(result, RoundModel):
             self.models.append(result)
             if self.training == "once":
                 self.training = "stopped"

@@ -13,7 +13,7 @@ from pathlib import Path
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import STEP, TRAINABLE, ArtifactManifest, load_manifest
-from fedbus.artifacts.model_input import RESIZING, describe_resizing, input_of
+from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, input_of
 
 _TEMPLATE = "kept.html"
 _RUNTIME = "ort-wasm-simd-threaded.wasm.gz"
@@ -61,6 +61,6 @@ def _public_manifest(manifest: ArtifactManifest, things: Sequence[str]) -> bytes
     """Return the manifest as JSON, with the things as classes. Omit its origin, which can name a user's folders."""
     changes = {
         "model": manifest.images.model_copy(update={"classes": tuple(things)}),
-        "base": {RESIZING: describe_resizing(input_of(manifest).resizing)},
+        "base": {RESIZING_KEY: describe_resizing(input_of(manifest).resizing)},
     }
     return manifest.model_copy(update=changes).model_dump_json(exclude={"build"}).encode()

@@ -16,7 +16,7 @@ from fedbus.agents.tools.lesson.messages import FEWEST_THINGS, MOST_THINGS
 from fedbus.agents.tools.lesson.recipe import head_loss
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
 from fedbus.artifacts.manifest import STEP, load_manifest
-from fedbus.artifacts.missing_packages import missing_package
+from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
 
 _BUILD = "MobileNetV3 for lessons 1"
@@ -55,7 +55,7 @@ def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
         from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.sources.mobilenet import FEATURE_LENGTH, load_mobilenet
     except ModuleNotFoundError as error:
-        needed = missing_package(error)
+        needed = missing_package_error(error)
         raise ExportError(f"{lacks}, and {needed.message}", hint=f"{needed.hint}; or {_ELSEWHERE}") from error
     # Phones have no WebGPU over plain HTTP, so they need no files for it.
     options = BuildOptions("head", backbone_dtype="float16", engines=(STEP,))
@@ -73,7 +73,7 @@ def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
         build_artifacts(model, options, folder / _FOLDERS[things], command=_COMMAND)
 
 
-def artifacts_for(folder: Path, things: int) -> Path:
+def ensure_lesson_artifacts(folder: Path, things: int) -> Path:
     """Return the artifacts for 2 to 5 things, after a check of their files. Only the head is trained. It starts at 0.
 
     Raises:
@@ -93,7 +93,7 @@ def artifacts_for(folder: Path, things: int) -> Path:
 
 def _has_artifacts(folder: Path, things: int) -> bool:
     try:
-        artifacts_for(folder, things)
+        ensure_lesson_artifacts(folder, things)
     except ManifestError:
         return False
     return True

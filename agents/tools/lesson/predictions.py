@@ -17,7 +17,7 @@ from fedbus.artifacts.model_input import input_of
 from fedbus.data.images.decoding import read_image
 
 
-class Predictor:
+class PhotoPredictor:
     """The model of an artifacts folder. Its methods block, and may be called from several threads.
 
     Raises:

@@ -21,11 +21,11 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
 from fedbus.agents.runtime.run_control.run_setup import StoredSources, put_artifacts
-from fedbus.agents.tools.lesson.classroom import Classroom, Model, Phone, quorum_among, worst
+from fedbus.agents.tools.lesson.classroom import Classroom, Phone, RoundModel, quorum_among, worst
 from fedbus.agents.tools.lesson.kept_model import kept_page
 from fedbus.agents.tools.lesson.messages import Cheating
-from fedbus.agents.tools.lesson.model_folder import artifacts_for
-from fedbus.agents.tools.lesson.predictions import Predictor
+from fedbus.agents.tools.lesson.model_folder import ensure_lesson_artifacts
+from fedbus.agents.tools.lesson.predictions import PhotoPredictor
 from fedbus.agents.tools.lesson.recipe import run_config
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.errors import FedbusError
@@ -56,7 +56,7 @@ class Lesson:
         ended: set when the teacher has ended the lesson.
     """
 
-    _predictor: Predictor
+    _predictor: PhotoPredictor
     """Set by ``open``."""
 
     def __init__(self, bus: EventBus, room: Classroom, model_folder: Path) -> None:
@@ -89,10 +89,12 @@ class Lesson:
             self.room.things = tuple(things)
             return
         async with self._predicting:
-            predictor = await asyncio.to_thread(lambda: Predictor(artifacts_for(self._model_folder, len(things))))
+            predictor = await asyncio.to_thread(
+                lambda: PhotoPredictor(ensure_lesson_artifacts(self._model_folder, len(things)))
+            )
             artifacts = await put_artifacts(self._bus, predictor.manifest, predictor.folder)
             weights = predictor.manifest.files[TRAINABLE].ref
-            self.room.open(things, artifacts, Model(weights, await self._spec(artifacts, weights, len(things))))
+            self.room.open(things, artifacts, RoundModel(weights, await self._spec(artifacts, weights, len(things))))
             self._predictor, self.photos, self._features = predictor, {}, {}
 
     async def add_photo(self, thing: int, file: bytes) -> None:
@@ -132,14 +134,14 @@ class Lesson:
                 # Ending the command would delete the photos of the whole class.
                 result = f"The laptop cannot finish the round, and tries again: {error.message}"
             async with self._predicting:
-                if isinstance(result, Model):
+                if isinstance(result, RoundModel):
                     result.guesses = await self._guesses(result, dict(self._features))
                 self.room.end_round(phones, result)
             self.notify()
             while self.room.training != "stopped" and (left_s := began + PACE_S - time.monotonic()) > 0:
                 await self.change(left_s)
 
-    async def _round(self, run: str, phones: Sequence[Phone]) -> Model | str:
+    async def _round(self, run: str, phones: Sequence[Phone]) -> RoundModel | str:
         """Run one round, and return its model or why it has none."""
         is_defended = self.room.is_defended
         await self._start(run, phones, is_defended)
@@ -166,7 +168,7 @@ class Lesson:
             await self._bus.publish(RunFinished(run=run, status="completed", rounds=1, final_model=weights))
             spec = await self._spec(self._artifacts, weights, len(self.room.things))
             # Later updates came after the round had closed.
-            return Model(weights, spec, tuple(sorted(changes[:updates])), worst(cheating[:updates]), is_defended)
+            return RoundModel(weights, spec, tuple(sorted(changes[:updates])), worst(cheating[:updates]), is_defended)
         await cancel_run(self._bus, run)
         return "The laptop is too busy, and repeats the round. Close other programs."
 
@@ -210,7 +212,7 @@ class Lesson:
         )
         return await put_document(self._bus.objects, spec)
 
-    async def _guesses(self, model: Model, features: dict[str, Tensor]) -> dict[str, int]:
+    async def _guesses(self, model: RoundModel, features: dict[str, Tensor]) -> dict[str, int]:
         if not features:
             return {}
         return await asyncio.to_thread(self._predictor.guesses, await self._bus.objects.get(model.weights), features)

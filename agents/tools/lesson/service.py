@@ -23,7 +23,7 @@ from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.client import Bus
 from fedbus.bus.process.files import temporary_folder
-from fedbus.bus.process.tasks import until
+from fedbus.bus.process.tasks import run_until
 from fedbus.bus.schemas.payload import GATEWAY, OPERATOR
 
 GOODBYE_S = 1.0
@@ -92,7 +92,7 @@ async def _serve(
         ) as url:
             on_ready(login.model_copy(update={"gateway_url": url}).page("lesson"), room.deleted)
             try:
-                await until(lesson.ended, lesson.train())
+                await run_until(lesson.ended, lesson.train())
             finally:
                 # The phones also delete their photos after Ctrl-C.
                 room.is_over = True

@@ -8,7 +8,7 @@ import re
 
 from fedbus.agents.tools.simulation.devices import FLEETS
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.installation import package
+from fedbus.bus.process.installation import import_package
 
 ENGINES = ("onnxruntime", "torch")
 _DEVICE = re.compile(r"cpu|mps|cuda(:(0|[1-9][0-9]?))?")
@@ -55,7 +55,7 @@ def torch_device(engine: str | None, device: object, devices: object = None) -> 
     importlib.import_module("fedbus.artifacts.engines.sessions")
     # By default, the threads of torch spin while they wait. That is many times slower if other programs use a core.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
-    package("torch", "torch")
+    import_package("torch", "torch")
     # Imported here, because torch is optional and loads slowly.
     from fedbus.artifacts.torch_engine.device import open_device
 

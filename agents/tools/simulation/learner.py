@@ -187,7 +187,7 @@ class EngineLearner:
             try:
                 result = self._run(self._inputs(task, shared))
             except FedbusError as error:
-                yield failed(task.user, error)
+                yield failed_update(task.user, error)
             else:
                 yield checked_update(task.user, result, shared)
 
@@ -219,11 +219,11 @@ def checked_update(user: str, result: TaskResult, shared: RoundInputs) -> Traine
         data, norm = shared.uploads.simulate(result, partial(shared.mask_seeds, user), shared.largest)
         state = None if result.state is None else encode_state(result.state)
     except FedbusError as error:
-        return failed(user, error)
+        return failed_update(user, error)
     return TrainedUpdate(user, data, hashlib.sha256(data).hexdigest(), norm, result.metrics, state=state)
 
 
-def failed(user: str, error: FedbusError) -> TrainedUpdate:
+def failed_update(user: str, error: FedbusError) -> TrainedUpdate:
     """Return the result of a task that cannot be done."""
     return TrainedUpdate(user, b"", "", 0.0, None, error.message)
 
@@ -283,7 +283,7 @@ class ManyUsersLearner(EngineLearner):
                     time.monotonic,
                 )
             except FedbusError as error:
-                yield from (failed(task.user, error) for task in group)
+                yield from (failed_update(task.user, error) for task in group)
                 continue
             for task, result in zip(group, results, strict=True):
                 yield checked_update(task.user, result, shared)

@@ -79,7 +79,8 @@ class SimulationOptions:
         engine: ``onnxruntime`` or ``torch``, which trains users together and in one process. Default: torch only if
             there is a device.
         device: the processor on which torch trains, such as ``cuda``. Default: ``cpu``.
-        predictions: False skips the prediction of the users' examples, unless the run needs it (``needs_predictions``).
+        predictions: False skips the prediction of the users' examples, unless the run needs it
+            (``reason_for_predictions``).
         train: a function that trains the users instead of the model's engine.
         own_data: whether ``train`` has its own data. Users then have no examples, and the log has no
             events about single users.
@@ -151,7 +152,7 @@ def simulate(
     simulated = Simulated(
         devices=devices[:500] if isinstance(devices, str) else type(devices).__name__,
         has_reports=options.train is None or not protection_of(config).has_reports,
-        has_predictions=options.predictions or bool(needs_predictions(config)),
+        has_predictions=options.predictions or bool(reason_for_predictions(config)),
     )
     log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
     has_data = not options.own_data and options.pooled is None
@@ -159,11 +160,11 @@ def simulate(
         log.keeps = lambda data: not isinstance(data, UserPayload)
     bus = MemoryBus(log, objects)
     if options.own_data:
-        started = complete(_start_population(bus, run, config, _files(sources), simulated))
+        started = run_to_end(_start_population(bus, run, config, _files(sources), simulated))
     elif options.pooled is not None:
-        started = complete(begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated))
+        started = run_to_end(begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated))
     else:
-        started = complete(start_and_label(bus, run, config, sources, simulated))
+        started = run_to_end(start_and_label(bus, run, config, sources, simulated))
     if options.watch:
         for stored in log:
             options.watch(stored)
@@ -207,7 +208,7 @@ def check_workers(workers: int | None) -> None:
         )
 
 
-def needs_predictions(config: RunConfig) -> str:
+def reason_for_predictions(config: RunConfig) -> str:
     """Return why a run cannot skip the prediction of its users' examples, or an empty text if it can."""
     if config.steps.select != "all":
         return "the run trains on misclassified examples, and not on all (--train-on)"
@@ -256,7 +257,7 @@ async def start_and_label(
     return started
 
 
-def complete(work: Coroutine[Any, Any, T]) -> T:
+def run_to_end(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to its end, also in a program that runs an event loop, such as a notebook."""
     try:
         asyncio.get_running_loop()

@@ -28,8 +28,8 @@ from fedbus.agents.runtime.run_control.data_defaults import (
     DEFAULT_EXAMPLES,
     DEFAULT_USERS,
     UserExamples,
-    artifacts_for,
     check_before_data,
+    ensure_artifacts,
     manifest_in,
     partition_for,
     users_in,
@@ -37,9 +37,9 @@ from fedbus.agents.runtime.run_control.data_defaults import (
 )
 from fedbus.agents.runtime.run_control.data_notices import unused_in
 from fedbus.agents.runtime.run_control.run_file import (
-    RunFile,
-    run_of,
-    run_of_choices,
+    PreparedRun,
+    resolve_choices,
+    resolve_settings,
     sources_in,
 )
 from fedbus.agents.runtime.run_control.run_setup import RunSources
@@ -73,7 +73,9 @@ class RunPreparer:
         """Delete the temporary datasets."""
         self._temporary.close()
 
-    def prepare(self, request: RunRequest, before_labels: Callable[[RunFile], object] = lambda run: None) -> RunFile:
+    def prepare(
+        self, request: RunRequest, before_labels: Callable[[PreparedRun], object] = lambda run: None
+    ) -> PreparedRun:
         """Return the config of the requested run, and the folders of its data and model.
 
         Args:
@@ -86,7 +88,7 @@ class RunPreparer:
         settings, conventions = self.fit(request), request.conventions
         if conventions.always_recommends or request.source("model"):
             settings = self._recommend(replace(request, settings=settings))
-        resolve = run_of_choices if conventions.stores_defaults else run_of
+        resolve = resolve_choices if conventions.stores_defaults else resolve_settings
         run = resolve(settings, request.folder, request.origin)
         before_labels(run)
         config, sources = run.config, run.sources
@@ -125,7 +127,7 @@ class RunPreparer:
         """Return the request with datasets and artifacts in place of raw data and a pretrained model."""
         # Find wrong settings before the slow work. Counts of users and updates depend on the data.
         own = {name: value for name, value in request.settings.items() if name not in ("users", "quorum")}
-        config = run_of(own, request.folder, request.origin).config
+        config = resolve_settings(own, request.folder, request.origin).config
         create_strategy(config.strategy, config.strategy_settings)
         check_before_data(own)
         sources, data, labelling = dict(request.settings["sources"]), request.source("data"), config.labelling
@@ -168,7 +170,7 @@ class RunPreparer:
         if data not in self._artifacts:
             check_before_data(settings)
             with self._listener.building() as stage:
-                self._artifacts[data] = artifacts_for(data, report=self._listener.note, stage=stage)
+                self._artifacts[data] = ensure_artifacts(data, report=self._listener.note, stage=stage)
         artifacts, (users, examples) = self._artifacts[data], _counts(settings)
         # Relative paths in the settings start at the request's folder.
         chosen = {"sources.artifacts": artifacts if request.folder == Path() else artifacts.absolute()}

@@ -12,7 +12,7 @@ from pathlib import Path
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
-from fedbus.agents.runtime.run_control.pretrained_artifacts import pretrained_artifacts
+from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
 from fedbus.agents.tools.starting.request import PreparationListener
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, load_dataset
@@ -57,7 +57,7 @@ def prepare_raw(
             raise PreparationError(f"{source} has no photos", hint="leave out `sources.model` for other data")
         classes = photo_classes(source, preparation) if has_labels else None
         with listener.building() as stage:
-            artifacts = pretrained_artifacts(model, classes or None, report=listener.note, stage=stage)
+            artifacts = build_pretrained(model, classes or None, report=listener.note, stage=stage)
     preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE, for_new_model=model is None)
     with listener.reading(preparation) as progress:
         data = prepare_data(preparation, progress=progress)

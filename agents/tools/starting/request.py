@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData
 from fedbus.agents.runtime.run_control.run_file import config_names, read_toml
-from fedbus.agents.tools.simulation.simulate import complete
+from fedbus.agents.tools.simulation.simulate import run_to_end
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.wording import Progress
 
@@ -103,4 +103,4 @@ class PreparationListener:
     def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
         """Run ``work`` to its end. Pass it a function that takes the numbers of labelled examples and of all."""
         self.note("labelling the held-out examples")
-        return complete(work(lambda done, total: None))
+        return run_to_end(work(lambda done, total: None))

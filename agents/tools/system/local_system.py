@@ -25,13 +25,13 @@ from fedbus.agents.tools.system.chromium import MOST_TABS, browser_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.processes import OWN, Command, Supervisor, launcher, supervisor
 from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
-from fedbus.bus.broker.cluster import places, store_of
+from fedbus.bus.broker.cluster import choose_members, store_of
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, Member, check_port_free, embedded_server
 from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.installation import package
+from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import GATEWAY, OPERATOR, SITE
 
@@ -344,7 +344,7 @@ async def _running_brokers(
     """Run one broker or a cluster, restart brokers that exit, and yield their URLs for agents and commands."""
     async with contextlib.AsyncExitStack() as stack:
         urls = []
-        for index, member in enumerate(places(cluster)):
+        for index, member in enumerate(choose_members(cluster)):
             ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
             broker_port = port and port + index
             sites_address = sites and (sites[0], sites[1] + index)
@@ -418,7 +418,7 @@ def check_tracing() -> bool:
     """
     if not TraceSettings().wanted:
         return False
-    package(TRACE_SENDER, TRACE_EXTRA)
+    import_package(TRACE_SENDER, TRACE_EXTRA)
     return True
 
 

@@ -60,7 +60,7 @@ export class GatewayApi {
   }
 
   /** Send a command and return the gateway's response. */
-  order<T>(path: string, body: unknown, check: Check<T>): Promise<T> {
+  post<T>(path: string, body: unknown, check: Check<T>): Promise<T> {
     const headers = { 'content-type': 'application/json' };
     return this.#request(path, check, { method: 'POST', body: JSON.stringify(body), headers }, COMMAND_TIMEOUT_MS);
   }

@@ -1,6 +1,6 @@
 /**
  * Writes the learning rate into the bytes of an ONNX optimizer model. The result is identical to that of
- * artifacts/engines/learning_rate.py, which describes the method.
+ * artifacts/ort_training/learning_rate.py, which describes the method.
  *
  * onnxruntime-web has no other way to set it. Its training session always passes the rate 0.001 to the optimizer model.
  * The model cancels this rate and applies the one in its own bytes, which the session reads only once.

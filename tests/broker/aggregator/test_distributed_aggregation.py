@@ -10,13 +10,13 @@ import pytest
 import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted
-from fedbus.agents.runtime.crash_points import AGGREGATOR, SHARING
+from fedbus.agents.runtime.crash_points import AGGREGATOR, SHARING_POINTS
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
-from fedbus.bus.recording.files import needed
+from fedbus.bus.recording.files import read_needed_objects
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
 from tests.broker.aggregator.at_work import aggregators, plan, put_updates, start, submit_all, until_model
 from tests.builders import model_digest, rounds_of
@@ -79,13 +79,13 @@ async def test_a_run_with_split_rounds_passes_verification_and_replay(
     assert len(of(stream, ModelPublished)) == 2
     # The metrics of the submitted updates are invented, so they do not match the labels.
     assert {problem.code for problem in (await verify_run(bus, unique_run)).problems} == {"decision"}
-    objects = {ref.sha256: await bus.objects.get(ref) async for ref in needed(bus, stream, "replay")}
+    objects = {ref.sha256: await bus.objects.get(ref) async for ref in read_needed_objects(bus, stream, "replay")}
     assert replay_run(stream, objects, roles=["dispatcher", "aggregator"]).differences == []
 
 
 @pytest.mark.timeout(240)
 @pytest.mark.large
-@pytest.mark.parametrize("point", [*SHARING, *AGGREGATOR])
+@pytest.mark.parametrize("point", [*SHARING_POINTS, *AGGREGATOR])
 @pytest.mark.in_ci("aggregator.sum_put", "aggregator.merged")
 async def test_the_model_is_the_same_after_an_aggregator_is_killed(
     nats: EmbeddedServer, bus: Bus, tmp_path: Path, point: str

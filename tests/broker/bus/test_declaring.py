@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import pytest
 
-from fedbus.bus.broker.permissions import may_publish, new_passwords
+from fedbus.bus.broker.permissions import new_passwords, writable_subjects
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import FedbusError, MalformedEventError, PermissionDeniedError
@@ -87,7 +87,7 @@ async def test_a_declared_event_is_published_once_and_read(hung: Hang, bus: Bus)
 
 async def test_only_the_declared_publishers_may_publish(hung: Hang, tmp_path: Path) -> None:
     subject = event_subject(example(hung))
-    assert [role for role in roles() if "ev.*.picture.hung.>" in may_publish(role)] == [OPERATOR, "curator"]
+    assert [role for role in roles() if "ev.*.picture.hung.>" in writable_subjects(role)] == [OPERATOR, "curator"]
     async with contextlib.AsyncExitStack() as stack:
         server = await stack.enter_async_context(embedded_server(tmp_path / "nats", passwords=new_passwords()))
         assert isinstance(server, EmbeddedServer)

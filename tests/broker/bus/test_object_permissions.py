@@ -10,7 +10,7 @@ from nats.js.errors import ServerError
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import PermissionDeniedError
-from fedbus.bus.objects.bucket import CHUNK, meta_subject
+from fedbus.bus.objects.bucket import CHUNK_BYTES, meta_subject
 from fedbus.bus.schemas.payload import GC, OPERATOR
 
 
@@ -23,7 +23,7 @@ async def three_roles(stack: contextlib.AsyncExitStack, server: EmbeddedServer) 
 
 
 async def test_what_another_role_says_of_an_object_hides_and_harms_nothing(guarded: EmbeddedServer) -> None:
-    data = os.urandom(CHUNK + 5)
+    data = os.urandom(CHUNK_BYTES + 5)
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(asyncio.timeout(30))
         owner, attacker, reader = await three_roles(stack, guarded)
@@ -37,7 +37,7 @@ async def test_what_another_role_says_of_an_object_hides_and_harms_nothing(guard
             await js.publish(meta_subject(ref.name), json.dumps(meta.model_dump() | lie).encode())
             assert await reader.objects.get(ref) == data
         # Other bytes of the right size, in separate chunks.
-        first, chunks = await attacker.objects.bucket.send("labeller.forged", _parts(os.urandom(CHUNK), b"other"))
+        first, chunks = await attacker.objects.bucket.send("labeller.forged", _parts(os.urandom(CHUNK_BYTES), b"other"))
         last = (await owner.objects.bucket.find(ref.name))[1]
         assert await attacker.objects.bucket.write_meta(
             ref, "labeller.forged", first=first, chunks=chunks, replaces=last
@@ -69,7 +69,7 @@ LIES: dict[str, dict[str, object]] = {
 
 @pytest.mark.parametrize("lie", LIES)
 async def test_whatever_another_role_says_of_an_object_it_is_found_and_read(guarded: EmbeddedServer, lie: str) -> None:
-    data = os.urandom(CHUNK + 5)
+    data = os.urandom(CHUNK_BYTES + 5)
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(asyncio.timeout(9))
         owner, attacker, reader = await three_roles(stack, guarded)
@@ -82,8 +82,8 @@ async def test_whatever_another_role_says_of_an_object_it_is_found_and_read(guar
         assert (found.name, found.size, found.sha256) == (ref.name, ref.size, ref.sha256)
         assert await reader.objects.get(ref.sha256) == data
         assert await reader.objects.get(ref) == data
-        parts = [part async for part in reader.objects.stream(ref, start=CHUNK - 3)]
-        assert b"".join(parts) == data[CHUNK - 3 :]
+        parts = [part async for part in reader.objects.stream(ref, start=CHUNK_BYTES - 3)]
+        assert b"".join(parts) == data[CHUNK_BYTES - 3 :]
         assert await owner.objects.put(data, media_type="text/plain") == ref
 
 

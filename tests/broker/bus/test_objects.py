@@ -14,14 +14,14 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
-from fedbus.bus.objects.bucket import CHUNK, meta_subject
-from fedbus.bus.objects.reader import SMALL
+from fedbus.bus.objects.bucket import CHUNK_BYTES, meta_subject
+from fedbus.bus.objects.reader import IN_MEMORY_BYTES
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.values import Ref
 from tests.broker.bus.conftest import plant
 from tests.conftest import wait_for
 
-SIZES = [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 20 * CHUNK + 7]
+SIZES = [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 20 * CHUNK_BYTES + 7]
 
 
 def unknown(data: bytes = b"never stored") -> Ref:
@@ -65,7 +65,7 @@ async def test_an_object_of_a_plain_nats_client_can_be_read(bus: Bus, raw: JetSt
 
 
 async def test_the_same_bytes_are_not_uploaded_again(bus: Bus, raw: JetStreamContext) -> None:
-    data = os.urandom(2 * CHUNK)
+    data = os.urandom(2 * CHUNK_BYTES)
     ref = await bus.objects.put(data)
     before = (await raw.stream_info(OBJECT_STREAM)).state.last_seq
     assert await bus.objects.put(memoryview(data)) == ref
@@ -75,7 +75,7 @@ async def test_the_same_bytes_are_not_uploaded_again(bus: Bus, raw: JetStreamCon
 async def test_the_second_of_two_simultaneous_uploads_is_deleted(
     bus: Bus, nats: EmbeddedServer, raw: JetStreamContext
 ) -> None:
-    data = os.urandom(3 * CHUNK)
+    data = os.urandom(3 * CHUNK_BYTES)
     before = await chunk_count(raw)
     async with Bus.connect(nats.settings, name="other", wait_s=10) as other:
         refs = await asyncio.gather(bus.objects.put(data), other.objects.put(data))
@@ -85,9 +85,11 @@ async def test_the_second_of_two_simultaneous_uploads_is_deleted(
     assert await chunk_count(raw) == before + 3
 
 
-@pytest.mark.parametrize(("start", "end"), [(0, 10), (5, 5), (CHUNK - 1, CHUNK + 1), (7 * CHUNK, 7 * CHUNK + 9)])
+@pytest.mark.parametrize(
+    ("start", "end"), [(0, 10), (5, 5), (CHUNK_BYTES - 1, CHUNK_BYTES + 1), (7 * CHUNK_BYTES, 7 * CHUNK_BYTES + 9)]
+)
 async def test_a_range_is_exact_even_if_other_chunks_are_in_between(bus: Bus, start: int, end: int) -> None:
-    data, noise = os.urandom(9 * CHUNK + 5), [os.urandom(CHUNK * 4) for _ in range(3)]
+    data, noise = os.urandom(9 * CHUNK_BYTES + 5), [os.urandom(CHUNK_BYTES * 4) for _ in range(3)]
     ref, *_ = await asyncio.gather(bus.objects.put(data), *[bus.objects.put(content) for content in noise])
     assert b"".join([part async for part in bus.objects.stream(ref, start=start, end=end)]) == data[start:end]
     assert b"".join([part async for part in bus.objects.stream(ref, start=start)]) == data[start:]
@@ -108,7 +110,7 @@ async def test_an_object_that_was_never_stored_is_missing(bus: Bus) -> None:
 
 
 async def test_an_object_without_chunks_is_missing_until_it_is_put_again(bus: Bus, raw: JetStreamContext) -> None:
-    data = os.urandom(2 * CHUNK)
+    data = os.urandom(2 * CHUNK_BYTES)
     ref = await bus.objects.put(data)
     await raw.purge_stream(OBJECT_STREAM, subject=await chunk_subject(raw, ref))
     with pytest.raises(ObjectMissingError):
@@ -119,7 +121,7 @@ async def test_an_object_without_chunks_is_missing_until_it_is_put_again(bus: Bu
 
 @pytest.mark.parametrize("lost", [0, 1, 2])
 async def test_an_object_that_lost_one_chunk_is_corrupt(bus: Bus, raw: JetStreamContext, lost: int) -> None:
-    ref = await bus.objects.put(os.urandom(3 * CHUNK))
+    ref = await bus.objects.put(os.urandom(3 * CHUNK_BYTES))
     last = await raw.get_last_msg(OBJECT_STREAM, await chunk_subject(raw, ref))
     assert last.seq is not None
     await raw.delete_msg(OBJECT_STREAM, last.seq - 2 + lost)
@@ -130,7 +132,7 @@ async def test_an_object_that_lost_one_chunk_is_corrupt(bus: Bus, raw: JetStream
 async def test_bytes_with_another_digest_or_size_are_corrupt_and_are_not_handed_out_whole(
     bus: Bus, raw: JetStreamContext, tmp_path: Path
 ) -> None:
-    stored, wanted = os.urandom(CHUNK + 10), unknown(os.urandom(CHUNK + 10))
+    stored, wanted = os.urandom(CHUNK_BYTES + 10), unknown(os.urandom(CHUNK_BYTES + 10))
     await plant(raw, wanted.name, stored)
     seen = 0
 
@@ -153,7 +155,7 @@ async def test_bytes_with_another_digest_or_size_are_corrupt_and_are_not_handed_
 
 async def test_storing_and_fetching_a_file_needs_constant_memory(bus: Bus, tmp_path: Path) -> None:
     source, target = tmp_path / "in", tmp_path / "out"
-    data = os.urandom(48 * CHUNK)
+    data = os.urandom(48 * CHUNK_BYTES)
     source.write_bytes(data)
     tracemalloc.start()
     try:
@@ -165,7 +167,7 @@ async def test_storing_and_fetching_a_file_needs_constant_memory(bus: Bus, tmp_p
     assert target.read_bytes() == data
     assert sorted(path.name for path in tmp_path.iterdir()) == ["in", "out"]
     # Of the 48 chunks, 16 are requested at a time, and the client's buffers may have another 16.
-    assert peak < 34 * CHUNK
+    assert peak < 34 * CHUNK_BYTES
 
 
 @pytest.mark.parametrize("size", SIZES)
@@ -188,8 +190,8 @@ async def test_bytes_of_an_announced_digest_are_put_and_bytes_of_another_are_not
 
 async def test_a_file_that_names_an_object_that_is_there_must_be_that_object(bus: Bus, tmp_path: Path) -> None:
     path = tmp_path / "file"
-    ref = await bus.objects.put(os.urandom(CHUNK + 1))
-    path.write_bytes(os.urandom(CHUNK + 1))
+    ref = await bus.objects.put(os.urandom(CHUNK_BYTES + 1))
+    path.write_bytes(os.urandom(CHUNK_BYTES + 1))
     with pytest.raises(ObjectCorruptError, match=ref.sha256):
         await bus.objects.put_file(path, sha256=ref.sha256)
 
@@ -198,7 +200,7 @@ async def test_a_file_that_names_an_object_that_is_there_must_be_that_object(bus
 async def test_a_file_that_changes_while_it_is_put_is_not_stored(
     bus: Bus, raw: JetStreamContext, tmp_path: Path, announced: bool
 ) -> None:
-    path, data = tmp_path / "file", os.urandom(40 * CHUNK)
+    path, data = tmp_path / "file", os.urandom(40 * CHUNK_BYTES)
     path.write_bytes(data)
     ref, before = unknown(data), await chunk_count(raw)
     putting = asyncio.create_task(bus.objects.put_file(path, sha256=ref.sha256 if announced else None))
@@ -213,7 +215,7 @@ async def test_a_file_that_changes_while_it_is_put_is_not_stored(
     assert await chunk_count(raw) == before
 
 
-@pytest.mark.parametrize("size", [0, 1, SMALL, SMALL + 1, 3 * SMALL])
+@pytest.mark.parametrize("size", [0, 1, IN_MEMORY_BYTES, IN_MEMORY_BYTES + 1, 3 * IN_MEMORY_BYTES])
 async def test_local_bytes_stay_valid_while_in_use_and_leave_no_file(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
@@ -227,7 +229,7 @@ async def test_local_bytes_stay_valid_while_in_use_and_leave_no_file(
 
 
 async def test_local_bytes_with_another_digest_are_corrupt(bus: Bus, raw: JetStreamContext) -> None:
-    wanted = unknown(os.urandom(SMALL + 10))
+    wanted = unknown(os.urandom(IN_MEMORY_BYTES + 10))
     await plant(raw, wanted.name, os.urandom(wanted.size))
     with pytest.raises(ObjectCorruptError):
         async with bus.objects.local(wanted):
@@ -235,7 +237,7 @@ async def test_local_bytes_with_another_digest_are_corrupt(bus: Bus, raw: JetStr
 
 
 async def test_a_cancelled_fetch_leaves_no_file_and_no_open_descriptor(bus: Bus, tmp_path: Path) -> None:
-    ref, descriptors = await bus.objects.put(os.urandom(3 * CHUNK)), os.listdir("/proc/self/fd")
+    ref, descriptors = await bus.objects.put(os.urandom(3 * CHUNK_BYTES)), os.listdir("/proc/self/fd")
     for steps in range(1, 40):
         fetch = asyncio.create_task(bus.objects.fetch_to(ref, tmp_path / "out"))
         for _ in range(steps):
@@ -252,7 +254,7 @@ async def test_a_cancelled_fetch_leaves_no_file_and_no_open_descriptor(bus: Bus,
 async def test_chunks_that_stop_arriving_end_in_a_timeout(
     bus: Bus, nats: EmbeddedServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ref = await bus.objects.put(os.urandom(CHUNK))
+    ref = await bus.objects.put(os.urandom(CHUNK_BYTES))
     impatient = ObjectStore(bus.connection, bus.pipeline, stall_s=0.2)
 
     def read_without_reply(link: object, stream: str, *args: object, **options: object) -> object:
@@ -265,7 +267,7 @@ async def test_chunks_that_stop_arriving_end_in_a_timeout(
 
 async def test_the_chunks_of_a_cancelled_put_are_deleted(bus: Bus, raw: JetStreamContext) -> None:
     before = await chunk_count(raw)
-    putting = asyncio.create_task(bus.objects.put(os.urandom(64 * CHUNK)))
+    putting = asyncio.create_task(bus.objects.put(os.urandom(64 * CHUNK_BYTES)))
     await wait_for(lambda: _more_than(raw, before))
     putting.cancel()
     with pytest.raises(asyncio.CancelledError):
@@ -297,7 +299,7 @@ async def test_malformed_metadata_is_replaced_by_the_next_put(bus: Bus, raw: Jet
 
 
 async def test_reading_and_writing_continue_after_a_broker_restart(tmp_path: Path) -> None:
-    data = os.urandom(40 * CHUNK)
+    data = os.urandom(40 * CHUNK_BYTES)
     async with contextlib.AsyncExitStack() as stack:
         async with embedded_server(tmp_path / "store") as first:
             bus = await stack.enter_async_context(Bus.connect(first.settings, name="test", wait_s=10))

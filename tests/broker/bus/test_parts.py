@@ -10,7 +10,7 @@ from nats.js import JetStreamContext
 
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
-from fedbus.bus.objects.store import SHORT
+from fedbus.bus.objects.store import SHORT_BYTES
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 
@@ -52,8 +52,8 @@ async def test_a_plain_nats_client_reads_a_part_by_offset_and_size(bus: Bus, raw
 
 
 async def test_a_shared_object_is_at_most_one_chunk(bus: Bus) -> None:
-    half = SHORT // 2
-    contents = [b"a" * half, b"b" * half, b"c" * half, b"d" * (half + 1), b"e" * SHORT]
+    half = SHORT_BYTES // 2
+    contents = [b"a" * half, b"b" * half, b"c" * half, b"d" * (half + 1), b"e" * SHORT_BYTES]
     names = [ref.name for ref in await _put(bus, contents)]
     assert names[0] == names[1]
     assert len(set(names)) == 4

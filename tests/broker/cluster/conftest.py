@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
-from fedbus.bus.broker.cluster import EmbeddedCluster, embedded_cluster, places
+from fedbus.bus.broker.cluster import EmbeddedCluster, choose_members, embedded_cluster
 from fedbus.bus.client import Bus
 from tests.chaos.torn import Torn, torn_cluster
 
@@ -15,7 +15,7 @@ from tests.chaos.torn import Torn, torn_cluster
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[EmbeddedCluster]:
     """A cluster for all tests that do not change it."""
-    async with embedded_cluster(tmp_path_factory.mktemp("cluster") / "nats", places(3)) as servers:
+    async with embedded_cluster(tmp_path_factory.mktemp("cluster") / "nats", choose_members(3)) as servers:
         yield servers
 
 

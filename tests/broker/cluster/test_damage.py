@@ -12,7 +12,7 @@ import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.tools.analysis.verify import verify_runs
-from fedbus.bus.broker.cluster import embedded_cluster, places, store_of
+from fedbus.bus.broker.cluster import choose_members, embedded_cluster, store_of
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
@@ -65,7 +65,7 @@ def flip(block: Path, position: int) -> None:
 @pytest.mark.chaos
 @pytest.mark.timeout(180)
 async def test_what_one_replica_has_lost_of_an_object_is_read_from_the_leader(tmp_path: Path) -> None:
-    brokers = places(3)
+    brokers = choose_members(3)
     async with (
         embedded_cluster(tmp_path / "nats", brokers) as cluster,
         Bus.connect(cluster.settings_for(), name="test", wait_s=20) as bus,

@@ -17,7 +17,7 @@ from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer
 from fedbus.agents.client.trainer import Progress as OnProgress
 from fedbus.agents.core.client_protocol import gateway_core
 from fedbus.agents.core.client_protocol.messages import ClientMessage, ProtocolError
-from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import Progress, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.runtime.address import Address
 from fedbus.bus.client import Bus
@@ -47,10 +47,10 @@ class ScriptedTrainer:
     async def prepare(self, task: TaskAssigned) -> None:
         """Do nothing, because no object is needed."""
 
-    async def run(self, task: TaskAssigned, progress: OnProgress) -> Finished:
+    async def run(self, task: TaskAssigned, progress: OnProgress) -> TaskUpload:
         self.started.set()
         await self.may_finish.wait()
-        return Finished(update(), METRICS)
+        return TaskUpload(update(), METRICS)
 
 
 class CountingTrainer(EngineTrainer):
@@ -58,7 +58,7 @@ class CountingTrainer(EngineTrainer):
 
     tried = 0
 
-    async def run(self, task: TaskAssigned, progress: OnProgress) -> Finished:
+    async def run(self, task: TaskAssigned, progress: OnProgress) -> TaskUpload:
         self.tried += 1
         return await super().run(task, progress)
 

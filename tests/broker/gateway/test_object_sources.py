@@ -19,7 +19,7 @@ from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
-from fedbus.bus.objects.bucket import CHUNK
+from fedbus.bus.objects.bucket import CHUNK_BYTES
 from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.values import Ref
 from tests.broker.bus.conftest import plant
@@ -83,7 +83,7 @@ async def replace(bus: Bus, data: bytes, ref: Ref) -> None:
     await plant(bus.connection.js, ref.name, data)
 
 
-@pytest.mark.parametrize("size", [0, 1, CHUNK, 12 * CHUNK + 7])
+@pytest.mark.parametrize("size", [0, 1, CHUNK_BYTES, 12 * CHUNK_BYTES + 7])
 @pytest.mark.parametrize("get", [*CHECKING, "recording"], indirect=True)
 async def test_every_source_returns_the_stored_bytes(gateway: Gateway, get: Get, size: int) -> None:
     data = os.urandom(size)
@@ -99,16 +99,16 @@ async def test_every_source_reports_a_missing_object(get: Get) -> None:
 
 @pytest.mark.parametrize("get", CHECKING, indirect=True)
 async def test_every_source_detects_a_reference_with_a_wrong_size(gateway: Gateway, get: Get) -> None:
-    ref = await gateway.bus.objects.put(os.urandom(2 * CHUNK))
+    ref = await gateway.bus.objects.put(os.urandom(2 * CHUNK_BYTES))
     with pytest.raises(ObjectCorruptError):
         await get(ref.model_copy(update={"size": ref.size - 1}))
 
 
 @pytest.mark.parametrize("get", CHECKING, indirect=True)
 async def test_every_source_detects_wrong_bytes_and_leaves_no_file(gateway: Gateway, get: Get, tmp_path: Path) -> None:
-    data = os.urandom(5 * CHUNK)
+    data = os.urandom(5 * CHUNK_BYTES)
     ref = await gateway.bus.objects.put(data)
-    await replace(gateway.bus, data[:CHUNK] + bytes(CHUNK) + data[2 * CHUNK :], ref)
+    await replace(gateway.bus, data[:CHUNK_BYTES] + bytes(CHUNK_BYTES) + data[2 * CHUNK_BYTES :], ref)
     with pytest.raises(ObjectCorruptError):
         await get(ref)
     assert not [*tmp_path.glob("fetched*"), *(tmp_path / "cache").glob("*")]

@@ -27,7 +27,7 @@ from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, TaskGi
 from fedbus.agents.core.client_protocol.messages import Ready
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, masked_bytes
-from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
@@ -44,7 +44,7 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
@@ -77,7 +77,7 @@ class System:
     pins: dict[str, str]
 
     async def start(self, run: str, **settings: Any) -> None:
-        await start_run(self.bus, run, run_of(SMALL | settings, Path()).config, sources())
+        await start_run(self.bus, run, resolve_settings(SMALL | settings, Path()).config, sources())
         await self.bus.publish(RoundStarted(run=run, round=1))
 
     async def models(self, run: str, count: int = 1) -> list[ModelPublished]:
@@ -180,9 +180,9 @@ class RecordingTrainer(SyntheticTrainer):
 
     def __init__(self, objects: ClientObjects) -> None:
         super().__init__(objects)
-        self.results: list[tuple[TaskAssigned, Finished]] = []
+        self.results: list[tuple[TaskAssigned, TaskUpload]] = []
 
-    async def run(self, task: TaskAssigned, progress: Any) -> Finished:
+    async def run(self, task: TaskAssigned, progress: Any) -> TaskUpload:
         self.results.append((task, await super().run(task, progress)))
         return self.results[-1][1]
 
@@ -204,7 +204,7 @@ class OnceCutClient(Client):
 
     was_cut = False
 
-    async def _upload(self, socket: Any, work: Work, finished: Finished) -> None:
+    async def _upload(self, socket: Any, work: Work, finished: TaskUpload) -> None:
         socket, self.was_cut = socket if self.was_cut else CutSocket(socket), True
         await super()._upload(socket, work, finished)
 
@@ -278,7 +278,7 @@ class Tab(Client):
             return
         self._gone.set()
 
-    async def _upload(self, socket: Any, work: Work, finished: Finished) -> None:
+    async def _upload(self, socket: Any, work: Work, finished: TaskUpload) -> None:
         try:
             await super()._upload(CutSocket(socket) if self._leaves(work, "during upload") else socket, work, finished)
         finally:

@@ -16,7 +16,7 @@ from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
     MAX_CHUNK_BYTES,
     MAX_TEXT_BYTES,
-    WHOLE,
+    WHOLE_UPDATE_NUMBER,
     ErrorMessage,
     Hello,
     Ready,
@@ -80,10 +80,10 @@ async def test_an_invalid_update_in_one_frame_is_rejected_with_the_reason(
 @pytest.mark.parametrize(
     ("frame", "code"),
     [
-        (CHUNK_HEADER.pack(WHOLE, 5) + b"{}", "too_large"),
-        (CHUNK_HEADER.pack(WHOLE, MAX_TEXT_BYTES + 1) + bytes(MAX_TEXT_BYTES + 1), "too_large"),
-        (CHUNK_HEADER.pack(WHOLE, 2) + b"{}", "bad_message"),
-        (CHUNK_HEADER.pack(WHOLE, 2) + b"{}" + bytes(MAX_CHUNK_BYTES + 1), "too_large"),
+        (CHUNK_HEADER.pack(WHOLE_UPDATE_NUMBER, 5) + b"{}", "too_large"),
+        (CHUNK_HEADER.pack(WHOLE_UPDATE_NUMBER, MAX_TEXT_BYTES + 1) + bytes(MAX_TEXT_BYTES + 1), "too_large"),
+        (CHUNK_HEADER.pack(WHOLE_UPDATE_NUMBER, 2) + b"{}", "bad_message"),
+        (CHUNK_HEADER.pack(WHOLE_UPDATE_NUMBER, 2) + b"{}" + bytes(MAX_CHUNK_BYTES + 1), "too_large"),
         (whole("never", b"1234"), "unknown_lease"),
     ],
 )

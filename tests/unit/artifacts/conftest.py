@@ -16,7 +16,7 @@ from fedbus.artifacts.engines import why_no_training_build
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.engine import NativeTrainer
-from fedbus.artifacts.sources.image_classifier import BaseModel
+from fedbus.artifacts.sources.image_classifier import ImageModel
 from tests.conftest import BuiltOnce
 
 CLASSES = ("ant", "bee", "cat", "dog", "eel")
@@ -42,8 +42,8 @@ def tiny_model(**changes: Any) -> ViTForImageClassification:
 
 
 @pytest.fixture(scope="session")
-def tiny_base() -> BaseModel:
-    return BaseModel(tiny_model(), "tiny", (0.5, 0.4, 0.3), (0.5, 0.5, 0.25), "MIT")
+def tiny_base() -> ImageModel:
+    return ImageModel(tiny_model(), "tiny", (0.5, 0.4, 0.3), (0.5, 0.5, 0.25), "MIT")
 
 
 Built = tuple[ArtifactManifest, Path, NativeTrainer]
@@ -60,7 +60,7 @@ ADAMW: dict[str, Any] = {
 
 
 @pytest.fixture(scope="session")
-def build(tiny_base: BaseModel, built_once: BuiltOnce) -> Callable[..., Built]:
+def build(tiny_base: ImageModel, built_once: BuiltOnce) -> Callable[..., Built]:
     """Build artifacts of the tiny model once for each set of options. Every call opens a new trainer."""
     if (reason := why_no_training_build()) is not None:
         pytest.skip(reason)

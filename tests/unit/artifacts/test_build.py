@@ -18,7 +18,7 @@ from fedbus.artifacts.options import BuildOptions, parse_mode
 from fedbus.artifacts.ort_training.building import self_check
 from fedbus.artifacts.ort_training.building.graphs import export_forward
 from fedbus.artifacts.ort_training.engine import NativeTrainer
-from fedbus.artifacts.sources.image_classifier import BaseModel
+from fedbus.artifacts.sources.image_classifier import ImageModel
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
 from tests.unit.artifacts.conftest import SHARED_OPTIONS, Built, tiny_model
@@ -54,7 +54,7 @@ def test_head_modes_train_only_the_classifier(build: Build, mode: str, expected:
     assert {tensor.name for tensor in build(mode)[0].trainable} == expected
 
 
-def test_the_mode_head_weight_leaves_the_bias_frozen(tiny_base: BaseModel) -> None:
+def test_the_mode_head_weight_leaves_the_bias_frozen(tiny_base: ImageModel) -> None:
     model = TrainableModel(tiny_base.model, parse_mode("head-weight"), seed=0)
     assert [name for name, value in model.plain_parameters() if value.requires_grad] == ["classifier.weight"]
 
@@ -120,7 +120,7 @@ def test_the_loss_is_torchs_cross_entropy_with_label_smoothing(build: Build, smo
     assert trainer.train_step(pixels, labels) == pytest.approx(loss, rel=1e-5)
 
 
-def test_a_build_does_not_change_the_base_model(tiny_base: BaseModel, build: Build) -> None:
+def test_a_build_does_not_change_the_base_model(tiny_base: ImageModel, build: Build) -> None:
     build("lora:2")
     assert {name: value.sum().item() for name, value in tiny_base.model.state_dict().items()} == {
         name: value.sum().item() for name, value in tiny_model().state_dict().items()
@@ -128,14 +128,14 @@ def test_a_build_does_not_change_the_base_model(tiny_base: BaseModel, build: Bui
     assert all(parameter.requires_grad for parameter in tiny_base.model.parameters())
 
 
-def test_building_twice_gives_the_same_bytes(tiny_base: BaseModel, build: Build, tmp_path: Path) -> None:
+def test_building_twice_gives_the_same_bytes(tiny_base: ImageModel, build: Build, tmp_path: Path) -> None:
     first, _, _ = build("lora:2")
     second = build_artifacts(tiny_base, BuildOptions("lora:2", **SHARED_OPTIONS), tmp_path, command="test")
     assert first == second
 
 
 def test_another_build_into_the_same_folder_replaces_the_first(
-    tiny_base: BaseModel, build: Build, tmp_path: Path
+    tiny_base: ImageModel, build: Build, tmp_path: Path
 ) -> None:
     shutil.copytree(build("head")[1], tmp_path, dirs_exist_ok=True)
     assert (tmp_path / "prefix_model.onnx").exists()
@@ -149,7 +149,7 @@ def test_another_build_into_the_same_folder_replaces_the_first(
 
 
 @pytest.mark.large
-def test_artifacts_and_datasets_never_overwrite_each_other(tiny_base: BaseModel, tmp_path: Path) -> None:
+def test_artifacts_and_datasets_never_overwrite_each_other(tiny_base: ImageModel, tmp_path: Path) -> None:
     artifacts, data = tmp_path / "artifacts", tmp_path / "data"
     build_artifacts(tiny_base, BuildOptions("head"), artifacts, command="test")
     dataset = DatasetManifest(name="x", licence="x", notice="", classes=("a",), values=1)
@@ -167,7 +167,7 @@ def test_a_failed_build_leaves_the_old_artifacts_in_place(
     build: Build, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shutil.copytree(build("head")[1], tmp_path, dirs_exist_ok=True)
-    base = BaseModel(tiny_model(num_hidden_layers=1), "other", (0.5,) * 3, (0.5,) * 3)
+    base = ImageModel(tiny_model(num_hidden_layers=1), "other", (0.5,) * 3, (0.5,) * 3)
     monkeypatch.setattr(self_check, "GRADIENT_TOLERANCE", 0.0)
     with pytest.raises(SelfCheckError, match="differ from torch"):
         build_artifacts(base, BuildOptions("full", engines=(ORT_TRAINING,)), tmp_path, command="test")
@@ -175,7 +175,7 @@ def test_a_failed_build_leaves_the_old_artifacts_in_place(
     assert not list(tmp_path.glob(".*"))
 
 
-def test_the_self_check_detects_swapped_parameters_of_equal_shape(tiny_base: BaseModel, build: Build) -> None:
+def test_the_self_check_detects_swapped_parameters_of_equal_shape(tiny_base: ImageModel, build: Build) -> None:
     manifest, directory, _ = build("lora:2")
     tensors = list(manifest.trainable)
     first, second = (
@@ -206,7 +206,7 @@ def test_the_self_check_detects_swapped_parameters_of_equal_shape(tiny_base: Bas
 )
 def test_models_with_other_configurations_can_be_built(changes: dict[str, Any], tmp_path: Path) -> None:
     channels = changes.get("num_channels", 3)
-    base = BaseModel(tiny_model(num_hidden_layers=1, **changes), "other", (0.5,) * channels, (0.5,) * channels)
+    base = ImageModel(tiny_model(num_hidden_layers=1, **changes), "other", (0.5,) * channels, (0.5,) * channels)
     manifest = build_artifacts(
         base, BuildOptions("last-1", label_smoothing=0.1, engines=(ORT_TRAINING,)), tmp_path, command="test"
     )
@@ -214,7 +214,7 @@ def test_models_with_other_configurations_can_be_built(changes: dict[str, Any], 
 
 
 @pytest.mark.parametrize("mode", ["last-3", "lora:17"])
-def test_a_mode_that_exceeds_the_model_is_rejected(tiny_base: BaseModel, mode: str, tmp_path: Path) -> None:
+def test_a_mode_that_exceeds_the_model_is_rejected(tiny_base: ImageModel, mode: str, tmp_path: Path) -> None:
     with pytest.raises(TrainModeError):
         build_artifacts(tiny_base, BuildOptions(mode, engines=(ORT_TRAINING,)), tmp_path, command="test")
 
@@ -232,11 +232,11 @@ def test_a_parsed_mode_prints_as_its_text(mode: str) -> None:
 
 
 def test_a_hugging_face_model_can_take_images_that_are_not_square() -> None:
-    base = BaseModel(tiny_model(image_size=(8, 12)), "wide", (0.5,) * 3, (0.5,) * 3)
+    base = ImageModel(tiny_model(image_size=(8, 12)), "wide", (0.5,) * 3, (0.5,) * 3)
     assert base.describe(1).input_shape == (3, 8, 12)
 
 
-def test_exported_initializers_have_the_names_of_the_model_parameters(tiny_base: BaseModel) -> None:
+def test_exported_initializers_have_the_names_of_the_model_parameters(tiny_base: ImageModel) -> None:
     model = TrainableModel(tiny_base.model, parse_mode("lora:2"), seed=0)
     exported = export_forward(model, dict(model.plain_parameters()), torch.zeros(2, 3, 8, 8), source="pixel_values")
     names = {tensor.name for tensor in exported.graph.initializer}

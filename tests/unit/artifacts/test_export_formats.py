@@ -30,7 +30,7 @@ from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
-from fedbus.artifacts.sources.image_classifier import BaseModel, load_base
+from fedbus.artifacts.sources.image_classifier import ImageModel, load_base
 from fedbus.artifacts.weights import Weights, read_weights
 from tests.unit.artifacts.zoo import hugging_face
 
@@ -96,7 +96,7 @@ def test_from_pretrained_loads_the_whole_model(trained: Trained, tmp_path: Path)
     np.testing.assert_allclose(processed, trained.pixels, atol=1e-6)
 
 
-def test_peft_loads_the_adapter_onto_the_base(adapted: Trained, tiny_base: BaseModel, tmp_path: Path) -> None:
+def test_peft_loads_the_adapter_onto_the_base(adapted: Trained, tiny_base: ImageModel, tmp_path: Path) -> None:
     tiny_base.model.save_pretrained(tmp_path / "base")
     write_adapter(tmp_path, adapted.manifest, adapted.weights)
     with warnings.catch_warnings():
@@ -141,7 +141,7 @@ def test_no_adapter_is_written_for_a_mode_without_lora(build: Callable[..., Buil
 
 
 def test_older_artifacts_read_the_config_from_their_base_model_folder(
-    adapted: Trained, tiny_base: BaseModel, tmp_path: Path
+    adapted: Trained, tiny_base: ImageModel, tmp_path: Path
 ) -> None:
     older = adapted.manifest.model_copy(update={"base": {"name": "tiny", "source": "base"}})
     with pytest.raises(ModelExportError, match="do not contain the configuration") as refused:

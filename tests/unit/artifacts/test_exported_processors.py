@@ -17,9 +17,9 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.inference import InferenceModel, inference_model
 from fedbus.artifacts.exported.pretrained import find_config, write_pretrained
-from fedbus.artifacts.exported.usage import PICTURE, usage
+from fedbus.artifacts.exported.usage import PICTURE, usage_section
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.model_input import RESIZING, describe_resizing, input_of
+from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, input_of
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.image_classifier import load_base, replace_head
 from fedbus.artifacts.weights import read_weights
@@ -59,7 +59,7 @@ def test_the_exported_processor_and_program_prepare_images_as_the_training(
 ) -> None:
     steps, config = steps_of(SETTINGS[model_type], model_type), {"model_type": model_type}
     # Early artifacts do not say how images are resized. Their graphs do not swap the channels either.
-    resizing = {} if is_early else {RESIZING: describe_resizing(steps.resizing)}
+    resizing = {} if is_early else {RESIZING_KEY: describe_resizing(steps.resizing)}
     manifest = manifest_of(steps, processor=SETTINGS[model_type], config=config, **resizing)
     write_pretrained(tmp_path, manifest, {}, config)
     picture(1, (67, 45)).save(tmp_path / PICTURE, "PNG")
@@ -68,7 +68,7 @@ def test_the_exported_processor_and_program_prepare_images_as_the_training(
 
     monkeypatch.chdir(tmp_path)
     names: dict[str, Any] = {}
-    exec(re.findall(r"```python\n(.*?)```", usage(manifest, pretrained=True), re.DOTALL)[0], names)
+    exec(re.findall(r"```python\n(.*?)```", usage_section(manifest, pretrained=True), re.DOTALL)[0], names)
     assert np.array_equal(np.asarray(names["picture"]), image)
 
     pixels = ((image / 255 - steps.mean) / steps.std).transpose(2, 0, 1)

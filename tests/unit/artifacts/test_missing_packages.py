@@ -8,7 +8,7 @@ import pytest
 
 from fedbus.artifacts import missing_packages
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.missing_packages import missing_package, timm_advice
+from fedbus.artifacts.missing_packages import missing_package_error, timm_advice
 
 
 def failed_import(folder: Path, package: str, code: str) -> ModuleNotFoundError:
@@ -31,7 +31,7 @@ def failed_import(folder: Path, package: str, code: str) -> ModuleNotFoundError:
     ],
 )
 def test_the_cause_of_a_failed_import_is_named(tmp_path: Path, package: str, code: str, message: str) -> None:
-    assert message in missing_package(failed_import(tmp_path, package, code)).message
+    assert message in missing_package_error(failed_import(tmp_path, package, code)).message
 
 
 def test_a_torchvision_that_fails_while_a_model_loads_is_named(tmp_path: Path) -> None:

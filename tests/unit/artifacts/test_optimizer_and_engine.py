@@ -15,7 +15,7 @@ from fedbus.artifacts.manifest import artifact_paths
 from fedbus.artifacts.options import parse_mode
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
-from fedbus.artifacts.sources.image_classifier import BaseModel
+from fedbus.artifacts.sources.image_classifier import ImageModel
 from tests.unit.artifacts.conftest import ADAMW, Built
 from tests.unit.artifacts.optimizers import DecoupledSgd, OrtAdamW
 
@@ -28,7 +28,7 @@ def batch(seed: int) -> tuple[Any, Any]:
 
 
 def torch_steps(
-    base: BaseModel, trainer: NativeTrainer, make: Callable[[list[Any]], Any], clip: float | None, steps: int
+    base: ImageModel, trainer: NativeTrainer, make: Callable[[list[Any]], Any], clip: float | None, steps: int
 ) -> NDArray[np.float32]:
     """Return the parameter buffer after some steps of a torch optimizer."""
     model = TrainableModel(base.model, parse_mode(trainer.manifest.mode), seed=0).eval()
@@ -50,7 +50,7 @@ def torch_steps(
     ("rate", "decay", "clip"), [(0.02, 0.1, 0.5), pytest.param(0.3, 0.0, None, marks=pytest.mark.large)]
 )
 def test_sgd_takes_the_same_steps_as_torch(
-    build: Build, tiny_base: BaseModel, rate: float, decay: float, clip: float | None
+    build: Build, tiny_base: ImageModel, rate: float, decay: float, clip: float | None
 ) -> None:
     _, _, trainer = build("last-1", learning_rate=rate, weight_decay=decay, clip_norm=clip, label_smoothing=0.0)
     for seed in range(4):
@@ -66,7 +66,7 @@ def test_sgd_takes_the_same_steps_as_torch(
     ("rate", "decay", "clip"), [(0.01, 0.1, 0.5), pytest.param(1e-2, 0.0, None, marks=pytest.mark.large)]
 )
 def test_adamw_takes_the_steps_of_its_definition(
-    build: Build, tiny_base: BaseModel, rate: float, decay: float, clip: float | None
+    build: Build, tiny_base: ImageModel, rate: float, decay: float, clip: float | None
 ) -> None:
     _, _, trainer = build("head", **ADAMW | {"learning_rate": rate, "weight_decay": decay, "clip_norm": clip})
     for seed in range(4):
@@ -78,7 +78,7 @@ def test_adamw_takes_the_steps_of_its_definition(
     np.testing.assert_allclose(trainer.parameters(), torch_steps(tiny_base, trainer, adamw, clip, 4), atol=1e-6)
 
 
-def test_adamw_takes_nearly_the_same_steps_as_torch(build: Build, tiny_base: BaseModel) -> None:
+def test_adamw_takes_nearly_the_same_steps_as_torch(build: Build, tiny_base: ImageModel) -> None:
     # Clipped gradients are smaller, so that epsilon would matter more.
     _, _, trainer = build("head", **ADAMW | {"clip_norm": None})
     for seed in range(4):

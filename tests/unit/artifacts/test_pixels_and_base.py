@@ -16,7 +16,7 @@ from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.hub import fetch_licence
-from fedbus.artifacts.sources.image_classifier import BaseModel, load_base, replace_head
+from fedbus.artifacts.sources.image_classifier import ImageModel, load_base, replace_head
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import HELD_OUT, USERS
 from tests.conftest import needs_ort_training
@@ -82,7 +82,7 @@ def test_a_folder_without_a_model_is_rejected_with_a_hint(tmp_path: Path) -> Non
 
 
 def test_a_new_head_keeps_the_backbone_and_names_the_new_classes(tmp_path: Path) -> None:
-    tiny_base = BaseModel(tiny_model(num_hidden_layers=1), "tiny", (0.5,) * 3, (0.5,) * 3)
+    tiny_base = ImageModel(tiny_model(num_hidden_layers=1), "tiny", (0.5,) * 3, (0.5,) * 3)
     base = replace_head(tiny_base, ["cat", "not a cat"], seed=3)
     again = replace_head(tiny_base, ["cat", "not a cat"], seed=3)
     assert base.classes == ("cat", "not a cat")
@@ -93,7 +93,7 @@ def test_a_new_head_keeps_the_backbone_and_names_the_new_classes(tmp_path: Path)
     assert manifest.trainable_count == 2 * 16 + 2
 
 
-def test_duplicate_class_names_get_their_ids(tiny_base: BaseModel) -> None:
+def test_duplicate_class_names_get_their_ids(tiny_base: ImageModel) -> None:
     base = replace_head(tiny_base, ["crane", "lion", "crane"], seed=0)
     assert base.classes == ("crane (0)", "lion", "crane (2)")
     assert base.model.config.label2id == {"crane (0)": 0, "lion": 1, "crane (2)": 2}
@@ -101,7 +101,7 @@ def test_duplicate_class_names_get_their_ids(tiny_base: BaseModel) -> None:
 
 @pytest.mark.parametrize("classes", [[], ["one"], ["a", " "]])
 def test_class_lists_with_fewer_than_two_names_or_empty_names_are_rejected(
-    tiny_base: BaseModel, classes: list[str]
+    tiny_base: ImageModel, classes: list[str]
 ) -> None:
     with pytest.raises(ExportError, match="class names"):
         replace_head(tiny_base, classes, seed=0)
@@ -143,7 +143,7 @@ def test_the_shipped_artifacts_stay_under_five_megabytes() -> None:
 
 
 def test_an_image_classifier_keeps_its_head_only_for_its_own_classes(tmp_path: Path) -> None:
-    tiny = BaseModel(tiny_model(num_hidden_layers=1), "tiny", (0.5,) * 3, (0.5,) * 3)
+    tiny = ImageModel(tiny_model(num_hidden_layers=1), "tiny", (0.5,) * 3, (0.5,) * 3)
     trained = replace_head(tiny, ["dog", "owl", "cat"], seed=1).model
     trained.classifier.bias.data += trained.classifier.weight.data[:, 0]
     trained.save_pretrained(tmp_path)

@@ -19,13 +19,13 @@ from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.pretrained import find_config, is_own, write_pretrained, write_tokenizer
-from fedbus.artifacts.exported.usage import usage
+from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import BuildOptions, parse_mode
 from fedbus.artifacts.sources.declared_model import Model, Text
 from fedbus.artifacts.sources.text_models import is_text_classifier, load_text_classifier
-from fedbus.artifacts.weights import read_weights, whole_model
+from fedbus.artifacts.weights import read_weights, whole_model_roles
 from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
 
 WORDS = ("[PAD]", "[UNK]", "[CLS]", "[SEP]", "You", "have", "won", "Shall", "we", "meet", "a", "prize")
@@ -76,7 +76,7 @@ def printed_by_programs(
     manifest: ArtifactManifest, artifacts: Path, out: Path, monkeypatch: pytest.MonkeyPatch
 ) -> list[str]:
     """Export the model, and return what each program in its README.md prints."""
-    files = {role: artifact_paths(manifest, artifacts)[role] for role in whole_model(manifest)}
+    files = {role: artifact_paths(manifest, artifacts)[role] for role in whole_model_roles(manifest)}
     weights = read_weights(manifest, files, np.fromfile(artifacts / "trainable.f32", "<f4"))
     out.mkdir()
     (out / "inference.onnx").write_bytes(inference_model(manifest, files, weights))
@@ -86,7 +86,7 @@ def printed_by_programs(
     monkeypatch.chdir(out)
     outputs = []
     for program in re.findall(
-        r"```python\n(.*?)```", usage(manifest, pretrained=is_loadable, onnx="inference.onnx"), re.DOTALL
+        r"```python\n(.*?)```", usage_section(manifest, pretrained=is_loadable, onnx="inference.onnx"), re.DOTALL
     ):
         with contextlib.redirect_stdout(io.StringIO()) as output:
             exec(program, {})

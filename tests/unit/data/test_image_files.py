@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
-from fedbus.artifacts.model_input import model_input
+from fedbus.artifacts.model_input import read_model_input
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images import decoding as image_files
@@ -189,7 +189,7 @@ def test_the_input_format_of_a_model_is_read_from_its_hugging_face_folder(tmp_pa
     config = {"image_size": 32, "num_channels": 3, "id2label": {"1": "dog", "0": "cat"}}
     (tmp_path / "config.json").write_text(json.dumps(config))
     (tmp_path / "preprocessor_config.json").write_text('{"resample": 3, "size": {"height": 32, "width": 32}}')
-    found = model_input(tmp_path)
+    found = read_model_input(tmp_path)
     assert (found.image.size, found.image.channels, found.classes) == (32, 3, ("cat", "dog"))
     assert found.resizing == Resizing(3, None)
 
@@ -199,4 +199,4 @@ def test_a_folder_without_a_model_is_rejected(config: str | None, tmp_path: Path
     if config is not None:
         (tmp_path / "config.json").write_text(config)
     with pytest.raises(PreparationError):
-        model_input(tmp_path)
+        read_model_input(tmp_path)

@@ -17,7 +17,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.settings import settings_classes, variables
 from fedbus.agents.tools.cli.main import app
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from tests.run_options import config_of_options, run_in_file
 
 ROOT = Path(__file__).parents[3]
@@ -192,7 +192,7 @@ def test_an_earlier_command_runs_with_a_warning_of_one_line() -> None:
     assert warning.endswith("python -m bus.asyncapi is deprecated, use python -m fedbus.agents.core.schemas")
 
 
-def test_the_replay_test_of_an_earlier_readme_passes_with_a_warning(recorded_run: Recording) -> None:
+def test_the_replay_test_of_an_earlier_readme_passes_with_a_warning(recorded_run: RecordingContent) -> None:
     with pytest.warns(DeprecationWarning, match="part of fedbus now"):
         from agents.core.replay import replay_run
     outcome = replay_run(recorded_run.events, recorded_run.objects, roles=["aggregator"], held_out=None)  # type: ignore[operator]

@@ -5,7 +5,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.runtime.run_control.data_defaults import users_in
-from fedbus.agents.runtime.run_control.run_file import RunFile
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.experiments.cross_validation import plan_folds
 from fedbus.data.dataset import load_dataset
@@ -37,7 +37,7 @@ def visits(folder, patients=60, **options):
 def test_impossible_folds_are_refused(patients, user, folds, problem, tmp_path):
     sources = RunSources(users=visits(tmp_path, patients, user=user).folder / "users")
     with pytest.raises(PartitionError, match=problem):
-        plan_folds(RunFile(run_in_python().config, sources), folds, tmp_path)
+        plan_folds(PreparedRun(run_in_python().config, sources), folds, tmp_path)
 
 
 def test_the_folder_of_prepared_data_stands_for_them(tmp_path):

@@ -53,7 +53,7 @@ def test_a_comparison_tells_which_seeds_are_missing(monkeypatch: pytest.MonkeyPa
         progress.scores = {run.digest: scores(0.5, seed=run.config.seed) for run in runs[:-1]}
         return progress
 
-    monkeypatch.setattr("fedbus.experiments.simulated_runs", simulated)
+    monkeypatch.setattr("fedbus.experiments.simulate_all", simulated)
     compared = fedbus.compare("fedavg", "median", seeds=2, **small())
     assert compared.table()["seed"].tolist() == [0]
     assert compared.problems == {"median, seed 1": "it diverged"}

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.schemas.measures import ACCURACY, R2, Measure
-from fedbus.artifacts.task_type_names import DEFAULT_KIND, NEXT_TOKEN, REGRESSION
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, NEXT_TOKEN, REGRESSION
 from fedbus.bus.errors import FedbusError
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class TaskTraits:
 
 
 TRAITS = {
-    DEFAULT_KIND: TaskTraits(images=True),
+    DEFAULT_TASK_TYPE: TaskTraits(images=True),
     NEXT_TOKEN: TaskTraits(named_classes=False, subject="continues texts"),
     REGRESSION: TaskTraits(classes=False, named_classes=False, quantity=True, subject="estimates a quantity"),
 }

@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS, AttackSpec
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.krum import MAX_COMPARED
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.errors import FedbusError
 
 TEXT_TASK_TYPE = "text"
@@ -47,7 +47,7 @@ def check_attack(config: RunConfig, spec: AttackSpec) -> None:
     Raises:
         AttackError: it does not.
     """
-    if spec.kind == "backdoor" and config.kind != DEFAULT_KIND:
+    if spec.kind == "backdoor" and config.kind != DEFAULT_TASK_TYPE:
         raise AttackError(
             f"a backdoor is a patch on images, and {config.kind} has none", hint="choose another attack: label-flip"
         )

@@ -23,7 +23,7 @@ from fedbus.agents.core.views.privacy import Privacy, privacy_of
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, UserSummary, summary_of
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.values import Frozen, optional
@@ -181,7 +181,7 @@ class RunReport(Frozen):
     seed: int
     users: int
     images_per_user: int
-    kind: str = DEFAULT_KIND
+    kind: str = DEFAULT_TASK_TYPE
     select: Select = "mismatched"
     batch_size: int | None = Field(default=None, description="null: a step is one image with its augmented copies")
     augmentations: int

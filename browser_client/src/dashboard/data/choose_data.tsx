@@ -127,7 +127,7 @@ function DeleteData({ id, onDeleted }: { id: string; onDeleted: () => void }): J
   const { api } = useModel();
   const [problem, setProblem] = useState('');
   const remove = (): void => {
-    api!.order(`data/${id}/delete`, {}, record({})).then(onDeleted, (error: unknown) => setProblem(messageOf(error)));
+    api!.post(`data/${id}/delete`, {}, record({})).then(onDeleted, (error: unknown) => setProblem(messageOf(error)));
   };
   return (
     <>

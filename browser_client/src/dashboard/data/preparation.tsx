@@ -161,7 +161,7 @@ export function usePreparedData(id: string): PreparedData {
     // Show the new options at once, so that the next change starts from them.
     const now = { options, phase: 'waiting', is_prepared: false, problem: null, model: null } as const;
     setState((before) => before && { ...before, ...now });
-    api!.order(`data/${id}/prepare`, { options }, dataState).then(
+    api!.post(`data/${id}/prepare`, { options }, dataState).then(
       (next) => {
         setState(next);
         setAttempt((count) => count + 1);

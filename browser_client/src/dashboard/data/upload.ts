@@ -148,14 +148,14 @@ export class DataUpload {
     this.onChange();
     try {
       if (files.length === 0) throw new GatewayError('upload_refused', 'There are no files, or only hidden ones.');
-      this.id = (await this.api.order('data', { name, files: files.length, size: this.size }, dataState)).id;
+      this.id = (await this.api.post('data', { name, files: files.length, size: this.size }, dataState)).id;
       onBegin(this.id);
       for (const body of uploadBodies(files)) {
         await this.#send(body);
         this.sent = Math.min(this.size, this.sent + body.size);
         this.onChange();
       }
-      await this.api.order(`data/${this.id}/prepare`, {}, dataState);
+      await this.api.post(`data/${this.id}/prepare`, {}, dataState);
     } catch (error) {
       this.problem = error instanceof Error ? error.message : String(error);
     }

@@ -131,7 +131,7 @@ function Form(props: {
     let end = (): void => undefined;
     const timer = setTimeout(() => {
       end = startLoading(
-        () => model.callGateway((api) => api.order('runs/check', body, checkResult)),
+        () => model.callGateway((api) => api.post('runs/check', body, checkResult)),
         (checked) => {
           if (checked.value !== null) setResult(checked.value);
           setProblem(checked.problem);
@@ -148,7 +148,7 @@ function Form(props: {
     setBusy(true);
     setProblem('');
     try {
-      const { run } = await model.callGateway((api) => api.order('runs', body, started));
+      const { run } = await model.callGateway((api) => api.post('runs', body, started));
       sessionStorage.removeItem(draftKey(basis));
       model.go({ view: 'run', run });
     } catch (error) {
@@ -186,7 +186,7 @@ function Form(props: {
           <div class="fields">{fields.filter(({ name }) => MAIN_FIELDS.includes(name)).map(row)}</div>
           {recommended.length > 0 && (
             <div class="field">
-              <label class="check">
+              <label>
                 <input
                   type="checkbox"
                   checked={recommended.every(({ path, value }) => values[path] === value)}

@@ -244,7 +244,7 @@ export function Invitation(): JSX.Element {
     try {
       setCreated(
         await model.callGateway((api) =>
-          api.order('invitations', { address: location.origin + location.pathname }, invitation),
+          api.post('invitations', { address: location.origin + location.pathname }, invitation),
         ),
       );
     } catch (error) {

@@ -75,7 +75,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
     async (event: Event): Promise<void> => {
       event.preventDefault();
       try {
-        const result = await model.callGateway((api) => api.order(`runs/${view.run}/${path}`, body, commandResult));
+        const result = await model.callGateway((api) => api.post(`runs/${view.run}/${path}`, body, commandResult));
         setAnswer({ text: result.said, isError: false });
         // The values were for this round only.
         setQuorum('');

@@ -41,7 +41,7 @@ async function join(root: HTMLElement, code: string): Promise<void> {
     root,
   );
   try {
-    const { token } = await new GatewayApi(BASE, '').order('lesson/join', { code } satisfies Joining, Seat);
+    const { token } = await new GatewayApi(BASE, '').post('lesson/join', { code } satisfies Joining, Seat);
     keepSeat({ code, token });
     attend(root, { code, token });
   } catch (error) {

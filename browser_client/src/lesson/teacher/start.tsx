@@ -82,7 +82,7 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
   };
   const send: Lesson['send'] = (...orders) =>
     attempt(async () => {
-      for (const order of orders) await api.order('lesson/orders', order, anything);
+      for (const order of orders) await api.post('lesson/orders', order, anything);
     });
   const lesson: Lesson = { view, since, api, attempt, send, problem: lost || refusal };
   if (view.deleted !== null && mode !== 'naming')

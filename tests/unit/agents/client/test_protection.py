@@ -12,7 +12,7 @@ from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.settings import REFUSED_RUN, read_demands
 from fedbus.agents.client.trainer import Progress, SyntheticTrainer
 from fedbus.agents.core.learning.task import TaskInputError, TaskProgress
-from fedbus.agents.core.privacy.client_uploads import Finished, ProtectedTaskError
+from fedbus.agents.core.privacy.client_uploads import ProtectedTaskError, TaskUpload
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.settings import SettingsError
@@ -72,7 +72,7 @@ async def test_the_command_prints_each_refusal_of_its_clients_once(
 
 
 class FailingTrainer(SyntheticTrainer):
-    async def _train(self, task: TaskAssigned, round_: object, progress: Progress, began: float) -> Finished:
+    async def _train(self, task: TaskAssigned, round_: object, progress: Progress, began: float) -> TaskUpload:
         progress(TaskProgress("train", 4, 1, 7, 2.5))
         raise TaskInputError("a secret about the examples")
 

@@ -10,7 +10,7 @@ from websockets.asyncio.server import ServerConnection, serve
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Progress
 from fedbus.agents.core.client_protocol.messages import Assignment, UploadRejected, Welcome, parse_whole
-from fedbus.agents.core.privacy.client_uploads import Finished
+from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.runtime.address import Address
@@ -30,9 +30,9 @@ class ImmediateTrainer:
     async def prepare(self, task: TaskAssigned) -> None:
         """Download nothing."""
 
-    async def run(self, task: TaskAssigned, progress: Progress) -> Finished:
+    async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
         metrics = UpdateMetrics(predictions=(1,), examples=1, mismatched_images=0, trained_images=0)
-        return Finished(b"update", metrics)
+        return TaskUpload(b"update", metrics)
 
 
 @pytest.mark.parametrize(

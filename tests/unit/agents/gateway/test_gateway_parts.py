@@ -6,7 +6,7 @@ import pytest
 
 from fedbus.agents.core.client_protocol.error_codes import CloseReason
 from fedbus.agents.core.client_protocol.messages import Pong
-from fedbus.agents.gateway.core_driver import CAPACITY, Outbox
+from fedbus.agents.gateway.core_driver import OUTBOX_CAPACITY, Outbox
 from fedbus.agents.gateway.objects import UnsatisfiableRangeError, parse_range
 from fedbus.agents.gateway.settings import GatewaySettings
 
@@ -41,10 +41,10 @@ def test_a_range_without_any_byte_cannot_be_satisfied(header: str) -> None:
 
 async def test_a_client_that_does_not_read_is_disconnected_when_its_queue_is_full() -> None:
     outbox = Outbox()
-    for _ in range(CAPACITY):
+    for _ in range(OUTBOX_CAPACITY):
         outbox.send(Pong())
-    assert await outbox.next() == [Pong()] * CAPACITY
-    for _ in range(CAPACITY + 1):
+    assert await outbox.next() == [Pong()] * OUTBOX_CAPACITY
+    for _ in range(OUTBOX_CAPACITY + 1):
         outbox.send(Pong())
     while not isinstance(found := await outbox.next(), CloseReason):
         assert found == [Pong()]

@@ -5,7 +5,7 @@ from typing import Literal
 import numpy as np
 import pytest
 
-from fedbus.agents.labeller.costs import NOTHING, UNKNOWN_MODEL, dollars, estimate, image_tokens, read_models
+from fedbus.agents.labeller.costs import NO_COST, UNKNOWN_MODEL, dollars, estimate, image_tokens, read_models
 from fedbus.agents.labeller.prompt import Prompt
 
 GPT_4O = read_models().facts("gpt-4o")
@@ -75,9 +75,9 @@ def test_small_sums_keep_two_digits(amount: float, text: str):
 def test_no_images_cost_nothing():
     prompt = Prompt(("cat", "dog"))
     none = estimate(0, np.zeros((28, 28, 3), np.uint8), prompt=prompt, facts=GPT_4O, images_per_request=5)
-    assert none == NOTHING
+    assert none == NO_COST
     unknown = estimate(1, np.zeros((28, 28, 3), np.uint8), prompt=prompt, facts=UNKNOWN_MODEL, images_per_request=5)
-    assert (NOTHING + unknown).cost is None
+    assert (NO_COST + unknown).cost is None
 
 
 def test_the_prompt_version_changes_with_classes_and_detail_only():

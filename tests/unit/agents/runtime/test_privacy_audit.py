@@ -21,7 +21,7 @@ from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime import privacy_audit
 from fedbus.agents.runtime.privacy_audit import AuditRefusedError, UpdateUnknownError, audit_user
-from fedbus.agents.runtime.run_control.run_file import run_of_choices
+from fedbus.agents.runtime.run_control.run_file import resolve_choices
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.audit_picture import audit_picture
 from fedbus.agents.tools.analysis.summary_recording import record_run
@@ -32,7 +32,7 @@ from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus
-from fedbus.bus.recording.files import Recording, bus_of, read_document
+from fedbus.bus.recording.files import RecordingContent, bus_of, read_document
 from fedbus.bus.schemas.values import bucket_of
 from fedbus.data.dataset import load_dataset
 from tests.small_data import few_held_out
@@ -43,7 +43,7 @@ USER = "user-004"
 def simulated(artifacts: str | None = "perceptron", **settings: Any) -> SimulatedBus:
     """Simulate a round of ten users with one image each."""
     sources = {"artifacts": artifacts, "held_out": str(few_held_out())}
-    file = run_of_choices({"users": 10, "images_per_user": 1, "rounds": 1, "sources": sources, **settings})
+    file = resolve_choices({"users": 10, "images_per_user": 1, "rounds": 1, "sources": sources, **settings})
     return simulate("leak", file.config, file.sources, SimulationOptions(1, keeps_updates=True))
 
 
@@ -71,7 +71,7 @@ def changed(bus: MemoryBus, kind: type, user: str | None = None, **fields: objec
         else stored
         for stored in bus.log
     ]
-    return bus_of(Recording("leak", "all", events, dict(bus.objects.contents)))
+    return bus_of(RecordingContent("leak", "all", events, dict(bus.objects.contents)))
 
 
 def pixels_of(text: str) -> np.ndarray:

@@ -8,7 +8,7 @@ import socket
 
 import pytest
 
-from fedbus.bus.errors import HostUnusableError, PortTakenError, cannot_listen
+from fedbus.bus.errors import HostUnusableError, PortTakenError, listen_error
 
 
 @pytest.mark.parametrize(
@@ -21,7 +21,7 @@ from fedbus.bus.errors import HostUnusableError, PortTakenError, cannot_listen
     ],
 )
 def test_the_hint_fits_the_cause(error: OSError, kind: type[Exception]) -> None:
-    result = cannot_listen("some.name", 80, error, hint="choose another port")
+    result = listen_error("some.name", 80, error, hint="choose another port")
     assert type(result) is kind
     assert "some.name" in result.message
     assert ("port" in result.hint) == (kind is PortTakenError)

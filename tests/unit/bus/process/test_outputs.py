@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.bus.process.files import NOTHING, OutputTakenError, check_output, write_atomically
+from fedbus.bus.process.files import NO_CONTENT, OutputTakenError, check_output, write_atomically
 
 
 def packed(content: bytes) -> bytes:
@@ -22,7 +22,7 @@ def packed(content: bytes) -> bytes:
 def test_empty_files_and_files_from_fedbus_may_be_replaced(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "file").write_bytes(content)
     check_output(tmp_path / "file", "ours:")
-    check_output(tmp_path / "absent", NOTHING)
+    check_output(tmp_path / "absent", NO_CONTENT)
 
 
 @pytest.mark.parametrize("content", [b" ours: 1", b"\x1f\x8bours:", packed(b"theirs"), packed(b"x")[:9]])
@@ -41,7 +41,7 @@ def test_a_pipe_is_written_to_directly(tmp_path: Path) -> None:
     for path in (pipe, link):
         reader = threading.Thread(target=lambda: read.append(pipe.read_bytes()), daemon=True)
         reader.start()
-        check_output(path, NOTHING)
+        check_output(path, NO_CONTENT)
         write_atomically(path, b"content")
         # If the pipe had been replaced by a file, its reader would never return.
         assert stat.S_ISFIFO(pipe.stat().st_mode)

@@ -12,11 +12,11 @@ from fedbus.agents.core.rounds.plan import PlanRound, task_spec
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings, with_defaults
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, Steps, TrainingSpec
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from tests.builders import BASE_REF, RUN, run_started
 
 
-def new_config(kind: str = DEFAULT_KIND, *, labelling: dict[str, Any] | None = None, **training: Any) -> RunConfig:
+def new_config(kind: str = DEFAULT_TASK_TYPE, *, labelling: dict[str, Any] | None = None, **training: Any) -> RunConfig:
     return RunConfig(
         kind=kind,
         training=TrainingSpec(augmentation=default_augmentation(), **training),

@@ -4,7 +4,7 @@ import pytest
 
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.events import UpdateSubmitted
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ def test_the_kind_follows_from_the_name_or_its_library(engine: str, kind: Engine
     assert kind_of(engine) == kind
 
 
-def test_engines_in_an_old_recording_have_a_kind(recorded_run: Recording) -> None:
+def test_engines_in_an_old_recording_have_a_kind(recorded_run: RecordingContent) -> None:
     updates = [stored.event.data for stored in recorded_run.events if isinstance(stored.event.data, UpdateSubmitted)]
     kinds = {update.client: kind_of(update.engine) for update in updates}
     assert kinds == {"browser-1": "browser", "native-1": "native"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.schemas.__main__ import PATH, rendered
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.bus.broker.permissions import may_publish
+from fedbus.bus.broker.permissions import writable_subjects
 from fedbus.bus.schemas.payload import live_messages, payloads, roles
 from fedbus.bus.schemas.subjects import address, event_subject, valid_token
 from fedbus.data.tables.schema import Scaling
@@ -48,7 +48,7 @@ def test_the_subject_of_an_event_begins_with_its_run_and_type() -> None:
 
 def test_roles_publish_heartbeats_only_for_themselves_and_only_gateways_publish_progress() -> None:
     for role in roles():
-        allowed = may_publish(role)
+        allowed = writable_subjects(role)
         assert [subject for subject in allowed if subject.startswith("hb.")] == [f"hb.{role}.>"]
         assert ("progress.>" in allowed) == (role in ("gateway", "site"))
 

@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas import setting_list
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting import parse_setting, setting
 from fedbus.agents.core.schemas.setting_list import all_settings, flat, nested
-from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, run_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, resolve_settings
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.run_options import prepare_in_terminal, request_of
@@ -127,7 +127,7 @@ def test_a_new_setting_needs_only_its_field(with_patience: type[RunConfig]) -> N
     assert given == [{"patience_s": 3.0}]
     assert {field.name: field.value for field in fields()}["patience_s"] == "2.0"
     # Runs that do not use it keep their digests.
-    config = run_of({}, Path()).config
+    config = resolve_settings({}, Path()).config
     assert with_patience(**dict(config)).model_dump_json() == config.model_dump_json()
 
 
@@ -135,7 +135,7 @@ def test_form_command_and_run_file_give_the_same_run() -> None:
     run = read_form(CHANGED).run
     assert run is not None
     assert (run.config.training.personal, run.config.strategy_settings["tau"]) == (("head", "a b"), 0.1)
-    assert run_of(tomllib.loads(as_file(run)), Path()) == run
+    assert resolve_settings(tomllib.loads(as_file(run)), Path()) == run
     command, runs = typer.Typer(), []
     command.command()(with_settings()(lambda **options: runs.append(prepare_in_terminal(request_of(options)))))
     options = as_command("", CHANGED).removeprefix("fedbus run start --start-round")
@@ -197,4 +197,4 @@ def test_values_after_an_equals_sign_are_converted(text: str, plain: object, as_
 )
 def test_an_invalid_value_is_reported_in_the_words_of_run_files(content: dict[str, Any], message: str) -> None:
     with pytest.raises(RunFileError, match=message):
-        run_of(content, Path())
+        resolve_settings(content, Path())

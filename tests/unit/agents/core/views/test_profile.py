@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.events import RoundStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UploadTimings
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.steps import STEPS, Profile, TimedStep, newest_complete, profile_of, task_steps
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from tests.builders import RUN, Stream, assigned, config, labelled, planned, run_started, submitted
 from tests.vectors.view_case import closed, evaluated, published
@@ -130,7 +130,7 @@ def test_cpu_time_counts_for_the_round_of_the_event() -> None:
     assert profile.cpu_s == {"labeller": 0.05, "dispatcher": 0.25, "evaluator": 2.5}
 
 
-def test_the_profile_of_a_recorded_run(recorded_run: Recording) -> None:
+def test_the_profile_of_a_recorded_run(recorded_run: RecordingContent) -> None:
     view = RunView.of(recorded_run.events)
     assert newest_complete(view) == 2
     profile = profile_of(recorded_run.events, view, 2)

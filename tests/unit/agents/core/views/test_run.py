@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.events import Progress, RoundStarted, RunFinishe
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import LATEST_UPDATES, RunView
 from fedbus.agents.tools.cli.run_list import update_summaries
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from tests.builders import RUN, START, assigned, config, labelled, planned, run_started
 from tests.vectors.run_view_json import round_json, run_json, tasks_json
 from tests.vectors.run_views import storm
@@ -166,7 +166,7 @@ def test_only_the_latest_updates_are_kept_with_the_newest_first() -> None:
     assert list(case.view.latest) == [(1, f"u{index}") for index in range(LATEST_UPDATES + 1, 1, -1)]
 
 
-def test_a_repeated_event_changes_nothing(recorded_run: Recording) -> None:
+def test_a_repeated_event_changes_nothing(recorded_run: RecordingContent) -> None:
     view, before = RunView.of(recorded_run.events[:20]), RunView(recorded_run.run)
     expected = run_json(view)
     for stored in recorded_run.events[:20]:
@@ -244,7 +244,7 @@ def test_the_sums_match_the_tasks_after_random_events(seed: int) -> None:
         check_sums(round_)
 
 
-def test_the_numbers_of_a_recorded_run(recorded_run: Recording) -> None:
+def test_the_numbers_of_a_recorded_run(recorded_run: RecordingContent) -> None:
     view = RunView.of(recorded_run.events)
     assert (view.status, view.users, len(view.labelled), len(view.rounds)) == ("completed", 4, 4, 2)
     assert [dict(+round_.counts) for round_ in view.rounds.values()] == [
@@ -272,5 +272,5 @@ def test_a_view_without_tasks_does_not_grow_with_the_number_of_users() -> None:
     assert round_json(round_)["counts"]["assigned"] == len(tasks_json(round_)) == users
 
 
-def test_a_view_of_events_without_a_start_is_empty(recorded_run: Recording) -> None:
+def test_a_view_of_events_without_a_start_is_empty(recorded_run: RecordingContent) -> None:
     assert RunView.of(recorded_run.events[1:]) == RunView("")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.spans import Span, spans_of
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored, new_event
 from tests.builders import RUN, Stream, assigned, config, labelled, planned, run_started
 from tests.unit.agents.core.views.test_profile import TIMES, stream_of_round, update
@@ -27,7 +27,7 @@ def check_tree(found: list[Span]) -> None:
     assert len({span.trace for span in found}) == 1
 
 
-def test_the_spans_of_each_round_are_a_tree(recorded_run: Recording) -> None:
+def test_the_spans_of_each_round_are_a_tree(recorded_run: RecordingContent) -> None:
     rounds = [spans(recorded_run.events, number) for number in (1, 2)]
     for found in rounds:
         check_tree(found)

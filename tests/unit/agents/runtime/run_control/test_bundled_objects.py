@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.bundled_objects import bundled_objects
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
@@ -16,7 +16,7 @@ from fedbus.bus.memory.objects import MemoryObjects
 
 def test_the_sample_data_and_the_default_model_are_found_by_their_digests() -> None:
     bus = MemoryBus(EventLog(lambda: datetime.now(UTC)), MemoryObjects())
-    config = run_of({"users": 3, "images_per_user": 5, "seed": 7}, RunSources().users.parent).config
+    config = resolve_settings({"users": 3, "images_per_user": 5, "seed": 7}, RunSources().users.parent).config
     started = asyncio.run(start_run(bus, "first", config, RunSources(partition="iid")))
     dataset = RunDataset.model_validate_json(bus.objects.read(started.dataset))
     wanted = {dataset.held_out.sha256, *(user.shard.sha256 for user in dataset.users)}

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_defaults import UserExamples, artifacts_for, fits, partition_for
+from fedbus.agents.runtime.run_control.data_defaults import UserExamples, ensure_artifacts, fits, partition_for
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import Dataset, DatasetManifest, ImageEntry, load_dataset, write_dataset
@@ -57,11 +57,11 @@ def test_the_choice_is_shown_with_its_options() -> None:
 
 def test_artifacts_that_fit_the_data_are_used_and_others_are_kept(tmp_path: Path) -> None:
     lines: list[str] = []
-    assert artifacts_for(DEFAULT_USERS_DATA, report=lines.append) == DEFAULT_ARTIFACTS
+    assert ensure_artifacts(DEFAULT_USERS_DATA, report=lines.append) == DEFAULT_ARTIFACTS
     data = write(tmp_path / "users", [None] * 5)
     assert not fits(load_manifest(DEFAULT_ARTIFACTS, verify=False), data.manifest)
     shutil.copytree(DEFAULT_ARTIFACTS, tmp_path / "model")
     with pytest.raises(ExportError, match="has a model that does not fit") as refused:
-        artifacts_for(tmp_path / "users", report=lines.append)
+        ensure_artifacts(tmp_path / "users", report=lines.append)
     assert "`sources.artifacts`" in refused.value.hint
     assert lines == []

@@ -18,7 +18,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
 from fedbus.agents.runtime.run_control.from_run import successor_of
-from fedbus.agents.runtime.run_control.run_file import objects_of, run_of
+from fedbus.agents.runtime.run_control.run_file import objects_of, resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -35,7 +35,7 @@ NOISE = "The run replaces 10% of the labels by wrong ones; `labelling.error_rate
 
 
 def said(**settings: Any) -> list[str]:
-    return [notice.text for notice in without_waiting(start_notices(run_of(settings, Path())))]
+    return [notice.text for notice in without_waiting(start_notices(resolve_settings(settings, Path())))]
 
 
 def table(folder: Path, labels: str, owners: Sequence[str] = ()) -> Path:
@@ -98,7 +98,7 @@ def test_rows_that_the_preparation_skipped_are_counted(tmp_path: Path) -> None:
 
 
 def test_the_sample_has_wrong_labels_and_no_notice() -> None:
-    assert run_of({"users": 3}, Path()).config.labelling.error_rate == 0.05
+    assert resolve_settings({"users": 3}, Path()).config.labelling.error_rate == 0.05
     assert said(users=3) == []
 
 
@@ -110,7 +110,7 @@ def test_wrong_labels_in_own_data_are_reported(own: Path) -> None:
 
 @pytest.mark.parametrize("users", [2, 5], ids=["sites alone", "with the sample"])
 def test_a_run_with_sites_has_no_wrong_labels_and_names_what_comes_from_the_sample(site: str, users: int) -> None:
-    assert run_of({"users": users, "sources": {"sites": [site]}}, Path()).config.labelling.error_rate == 0
+    assert resolve_settings({"users": users, "sources": {"sites": [site]}}, Path()).config.labelling.error_rate == 0
     unused, *added, evaluated, seen = said(users=users, sources={"sites": [site]})
     assert unused.startswith("Site lyon uses 20 of its 30 examples")
     assert [line.startswith("The bundled sample adds 3 users") for line in added] == [True] * (users > 2)
@@ -129,11 +129,14 @@ async def test_stored_data_get_no_wrong_labels_unless_an_earlier_run_had_them(si
     bus = MemoryBus(EventLog(lambda: START), MemoryObjects())
 
     async def start(run: str, **sources: Any) -> RunStarted:
-        file = run_of({"users": 2, "labelling": {"error_rate": 0.1}, "sources": sources}, Path())
+        file = resolve_settings({"users": 2, "labelling": {"error_rate": 0.1}, "sources": sources}, Path())
         return await start_run(bus, run, file.config, file.sources)
 
     at_site = await start("site", sites=[site])
-    assert run_of({"users": 2, "objects": objects_of(at_site).model_dump()}, Path()).config.labelling.error_rate == 0
+    assert (
+        resolve_settings({"users": 2, "objects": objects_of(at_site).model_dump()}, Path()).config.labelling.error_rate
+        == 0
+    )
     for started, expected in ((at_site, [SEEN_BY_SITES, NOISE]), (await start("sample"), [])):
         file = (await successor_of(bus, started, 0, {})).file
         assert [notice.text for notice in await start_notices(file, bus.objects)] == expected

@@ -11,7 +11,7 @@ import pytest
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import RunSources
 from fedbus.agents.tools.dashboard.settings_form import as_command, fields, read_form
 from tests.run_options import config_of_options
@@ -56,7 +56,7 @@ def test_options_files_and_the_form_have_the_same_defaults(
     folder = artifacts(tmp_path, mode, base)
     assert chosen(config_of_options(artifacts=folder, **OPTIONS)) == expected
     printed = capsys.readouterr().out
-    file = run_of({"users": 1, "sources": {"artifacts": folder}}, Path())
+    file = resolve_settings({"users": 1, "sources": {"artifacts": folder}}, Path())
     assert chosen(file.config) == expected
     assert file.note.startswith(reason)
     assert printed.strip() == file.note

@@ -23,7 +23,13 @@ from fedbus.agents.core.rounds.protection_notices import (
 )
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.runtime.run_control.run_file import RunFile, RunFileError, merge_settings, run_of, settings_toml
+from fedbus.agents.runtime.run_control.run_file import (
+    PreparedRun,
+    RunFileError,
+    merge_settings,
+    resolve_settings,
+    settings_toml,
+)
 from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources, start_run
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.main import app
@@ -43,7 +49,7 @@ PARAMETERS = 8_842
 
 def config(users: int = 1_000, rounds: int = 10, **protection: Any) -> RunConfig:
     settings = {"users": users, "rounds": rounds, "training": {"train_on": "all"}, "protection": protection}
-    return run_of(settings, Path()).config
+    return resolve_settings(settings, Path()).config
 
 
 def warnings_of(run: RunConfig, parameters: int = PARAMETERS, earlier: RunConfig | None = None) -> str:
@@ -60,7 +66,7 @@ def test_a_sound_run_gets_its_terms_and_no_warning() -> None:
 
 
 def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
-    run = run_of({"protection": {"epsilon": 8}}, Path()).config
+    run = resolve_settings({"protection": {"epsilon": 8}}, Path()).config
     live, simulated = (str(protection_notices(run, 10, is_simulated=flag)) for flag in (False, True))
     for part in ("The operator can unmask them", "`training.train_on=all`", "hostile client"):
         assert part in live
@@ -90,7 +96,9 @@ def test_the_announced_last_round_is_the_last_one() -> None:
     protection = {"min_users": 2, "max_participations": 2, "force": True}
     settings: dict[str, Any] = {"users": 7, "fraction": 0.5, "rounds": 9, "protection": protection}
     run = simulate(train=lambda parameters, task: parameters, evaluated=10, **settings)
-    assert f"stop after round {len(run.find('model.published'))} of 9" in warnings_of(run_of(settings, Path()).config)
+    assert f"stop after round {len(run.find('model.published'))} of 9" in warnings_of(
+        resolve_settings(settings, Path()).config
+    )
 
 
 def test_thirty_users_have_no_useful_promise() -> None:
@@ -139,7 +147,7 @@ async def test_edge_sites_are_refused_in_files_and_in_stored_datasets() -> None:
     stored = RunObjects(dataset=dataset.name, artifacts=model.name, base_model=model.name)
     for sources in (stored, RunSources(sites=(Path("site.json"),))):
         with pytest.raises(ProtectionConflictError, match="edge sites send the labels"):
-            await start_notices(RunFile(run, sources), bus.objects)
+            await start_notices(PreparedRun(run, sources), bus.objects)
         with pytest.raises(ProtectionConflictError, match="edge sites send the labels"):
             await start_run(bus, "run", run, sources)
 

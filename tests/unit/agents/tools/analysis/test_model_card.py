@@ -25,7 +25,7 @@ from fedbus.agents.tools.analysis.model_export import (
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.inference import InferenceModel
 from fedbus.artifacts.exported.pretrained import write_card
-from fedbus.artifacts.exported.usage import PICTURE, usage
+from fedbus.artifacts.exported.usage import PICTURE, usage_section
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import VectorSpec
@@ -92,14 +92,14 @@ def test_the_preprocessing_program_gives_the_same_pixels_as_data_prepare(
     expected = read_image(save_image(tmp_path), wanted.image, wanted.resizing)
     monkeypatch.chdir(tmp_path)
     names: dict[str, Image.Image] = {}
-    exec(programs(usage(manifest, pretrained=True))[0], names)
+    exec(programs(usage_section(manifest, pretrained=True))[0], names)
     found = np.asarray(names["picture"], np.int64).reshape(expected.shape)
     # With cropping, `read_image` rounds once more, because it resizes the image before it crops the centre.
     assert np.abs(found - expected).max() <= (3 if processor is CROPPING else 0)
 
 
 def test_the_readme_of_an_adapter_has_only_the_preprocessing(bundled: ArtifactManifest) -> None:
-    assert programs(usage(bundled, pretrained=False)) == programs(usage(bundled, pretrained=True))[:1]
+    assert programs(usage_section(bundled, pretrained=False)) == programs(usage_section(bundled, pretrained=True))[:1]
 
 
 def test_an_impossible_format_is_not_exported_and_leaves_no_files(bundled: ArtifactManifest, tmp_path: Path) -> None:
@@ -127,7 +127,9 @@ def test_names_stay_text_in_the_card(bundled: ArtifactManifest, tmp_path: Path, 
     classes = ("<b>x</b>", "*y*\n# z")
     spec = VectorSpec(architecture="linear", values=1, classes=classes, parameters_total=4, licence=licence)
     manifest = bundled.model_copy(update={"model": spec, "name": "<i>m</i>"})
-    about = usage(manifest, pretrained=False, scaling=Scaling(mean=(0,), deviation=(1,), columns=("<u>|[a](b)",)))
+    about = usage_section(
+        manifest, pretrained=False, scaling=Scaling(mean=(0,), deviation=(1,), columns=("<u>|[a](b)",))
+    )
     _, front, text = write_card(tmp_path, manifest, about).read_text().split("---\n", 2)
     assert yaml.safe_load(front) == {"license": declared}
     assert r"# \<i\>m\</i\>" in text

@@ -22,7 +22,7 @@ from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.agents.tools.simulation.learner import Vector
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
-from fedbus.bus.recording.files import Recording, bus_of, load_recording
+from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording
 from fedbus.bus.schemas.envelope import Stored
 from tests.builders import config
 from tests.small_data import sources
@@ -50,12 +50,12 @@ def path(simulated: SimulatedBus, tmp_path_factory: pytest.TempPathFactory) -> P
 
 
 @pytest.fixture
-def recording(path: Path) -> Recording:
+def recording(path: Path) -> RecordingContent:
     return load_recording(path)
 
 
 async def test_a_summary_has_all_events_and_of_the_models_only_the_base_the_best_and_the_newest(
-    simulated: SimulatedBus, recording: Recording
+    simulated: SimulatedBus, recording: RecordingContent
 ) -> None:
     assert (recording.include, recording.events) == ("summary", list(simulated.bus.log))
     payloads = [stored.event.data for stored in recording.events]
@@ -74,7 +74,7 @@ def test_earlier_versions_can_display_a_summary(path: Path) -> None:
     assert header["include"] == "view"
 
 
-def test_a_replay_checks_all_but_the_models(recording: Recording) -> None:
+def test_a_replay_checks_all_but_the_models(recording: RecordingContent) -> None:
     outcome = replay_run(recording.events, recording.objects, has_updates=False)
     assert (outcome.differences, outcome.models) == ([], {})
     assert all(outcome.checked[role] for role in ("labeller", "dispatcher", "gateway", "aggregator", "evaluator"))
@@ -92,14 +92,16 @@ def _with_fewer_examples(stored: Stored) -> Stored:
     return dataclasses.replace(stored, event=event)
 
 
-async def test_a_summary_is_verified_except_for_the_models(recording: Recording) -> None:
+async def test_a_summary_is_verified_except_for_the_models(recording: RecordingContent) -> None:
     found = await verify_recording(recording)
     assert (found.problems, found.updates, found.models, found.has_updates) == ([], 12, 0, False)
     without_model = [stored for stored in recording.events if not isinstance(stored.event.data, ModelPublished)]
     assert (await verify_recording(dataclasses.replace(recording, events=without_model))).problems
 
 
-async def test_the_best_model_can_be_exported_from_a_summary(simulated: SimulatedBus, recording: Recording) -> None:
+async def test_the_best_model_can_be_exported_from_a_summary(
+    simulated: SimulatedBus, recording: RecordingContent
+) -> None:
     async with (
         fetched_model(bus_of(recording), simulated.started, "best") as model,
         fetched_model(simulated.bus, simulated.started, "best") as original,

@@ -19,8 +19,8 @@ from fedbus.agents.runtime.run_control.data_preparation import PreparedData, pre
 
 # The program then imports onnxruntime without torch, which takes much less time.
 from fedbus.artifacts.engines.sessions import ort  # noqa: F401
-from fedbus.artifacts.exported.inference import MODEL_SPEC
-from fedbus.artifacts.exported.usage import ROWS, usage
+from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY
+from fedbus.artifacts.exported.usage import ROWS, usage_section
 from fedbus.artifacts.exported.whole_graph import add_standardisation
 from fedbus.artifacts.graph_names import INPUTS, LOGITS
 from fedbus.artifacts.manifest import load_manifest
@@ -97,7 +97,7 @@ def write_linear(path: Path, weights: np.ndarray, scaling: Scaling, spec: Vector
     )
     model = helper.make_model(graph, opset_imports=[helper.make_opsetid("", 17)], ir_version=8)
     add_standardisation(model, INPUTS, scaling)
-    helper.set_model_props(model, {MODEL_SPEC: spec.model_dump_json()})
+    helper.set_model_props(model, {MODEL_SPEC_KEY: spec.model_dump_json()})
     onnx.save(model, path)
 
 
@@ -117,7 +117,7 @@ def test_the_program_predicts_for_the_original_rows(
     (tmp_path / SCHEMA_NAME).write_text(data.table.model_dump_json())
     (tmp_path / ROWS).write_text(content)
     manifest = load_manifest(DEFAULT_ARTIFACTS, verify=False).model_copy(update={"model": spec})
-    card = usage(manifest, pretrained=False, onnx="inference.onnx", scaling=data.scaling, table=data.table)
+    card = usage_section(manifest, pretrained=False, onnx="inference.onnx", scaling=data.scaling, table=data.table)
     assert run_program(card) == predictions(prepared, weights)
 
     (example,) = re.findall(r"```csv\n(.*?)```", card, re.DOTALL)
@@ -136,7 +136,7 @@ def test_the_program_predicts_only_for_rows_without_gaps_that_the_schema_does_no
     write_linear(tmp_path / "m.onnx", np.eye(2, dtype=np.float32), Scaling(mean=(0, 0), deviation=(1, 1)), spec)
     (tmp_path / SCHEMA_NAME).write_text(schema.model_dump_json())
     manifest = load_manifest(DEFAULT_ARTIFACTS, verify=False).model_copy(update={"model": spec})
-    card = usage(manifest, pretrained=False, onnx="m.onnx", table=schema)
+    card = usage_section(manifest, pretrained=False, onnx="m.onnx", table=schema)
     (tmp_path / ROWS).write_text("age,dose\n1,2\n3,?\n,5\n2,1\n")
     assert output_of(card) == ["row 3 is left out: no value in the column dose", "['yes', 'yes', 'no']"]
     (tmp_path / ROWS).write_text("age,dose\n1,\n")
@@ -148,5 +148,5 @@ def test_names_of_columns_cannot_end_the_code_block_of_the_example() -> None:
     schema = TableSchema(columns=(column,), label=ClassLabel(name="ill", classes=CLASSES))
     spec = VectorSpec(architecture="Linear", values=1, classes=CLASSES, parameters_total=1, licence="MIT")
     manifest = load_manifest(DEFAULT_ARTIFACTS, verify=False).model_copy(update={"model": spec})
-    card = usage(manifest, pretrained=False, onnx="inference.onnx", table=schema)
+    card = usage_section(manifest, pretrained=False, onnx="inference.onnx", table=schema)
     assert '`````csv\n"a\n````\n<script>"\n1.5\n`````' in card

@@ -16,7 +16,7 @@ from fedbus.agents.tools.cli import main
 from fedbus.agents.tools.cli.artifacts import app
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.model_input import model_input
+from fedbus.artifacts.model_input import read_model_input
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.artifacts.sources.text_models import is_language_model
 from fedbus.data.dataset import UNLABELLED, load_dataset
@@ -147,7 +147,7 @@ def test_a_class_whose_name_no_client_takes_is_refused_wherever_it_comes_in(tmp_
     command = ["build", "--model", str(tmp_path / "model"), "--train", "head", "-o", str(tmp_path / "a")]
     assert isinstance(CliRunner().invoke(app, command).exception, ClassNamesError)
     with pytest.raises(ClassNamesError):
-        model_input(tmp_path / "model")
+        read_model_input(tmp_path / "model")
 
     shutil.copytree(DEFAULT_ARTIFACTS, tmp_path / "b")
     manifest = json.loads((tmp_path / "b" / "manifest.json").read_text())

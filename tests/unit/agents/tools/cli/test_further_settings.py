@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.tools.cli.run_list import further_settings
 
 
@@ -27,4 +27,4 @@ from fedbus.agents.tools.cli.run_list import further_settings
     ],
 )
 def test_settings_that_differ_from_their_defaults_have_a_row(settings: dict[str, Any], rows: dict[str, str]):
-    assert further_settings(run_of({"strategy": "fedavg", **settings}, Path()).config) == rows
+    assert further_settings(resolve_settings({"strategy": "fedavg", **settings}, Path()).config) == rows

@@ -16,7 +16,7 @@ from fedbus.agents.tools.cli import watch as run_display_module
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.watch import longest_silence, run_display
 from fedbus.bus.process.tasks import background
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored, new_event
 from tests.builders import RUN, START, config, labelled, run_started
 from tests.conftest import wait_for
@@ -42,7 +42,7 @@ def lines_about(events: Iterable[Stored], view: RunView) -> list[str]:
     return [line for line in lines if line is not None]
 
 
-def test_a_run_is_told_line_by_line(recorded_run: Recording) -> None:
+def test_a_run_is_told_line_by_line(recorded_run: RecordingContent) -> None:
     lines = lines_about(recorded_run.events, RunView(recorded_run.run))
     assert lines == LINES.format(run=recorded_run.run).splitlines()
 
@@ -54,7 +54,7 @@ def test_dropped_images_are_told_with_the_reason() -> None:
     assert lines_about(stored, RunView(RUN))[-1] == "labelled 0 images of 1 user, 2 dropped (2 not a class)"
 
 
-def test_an_event_that_comes_again_is_not_told_again(recorded_run: Recording) -> None:
+def test_an_event_that_comes_again_is_not_told_again(recorded_run: RecordingContent) -> None:
     view = RunView(recorded_run.run)
     assert lines_about([*recorded_run.events, *recorded_run.events], view) == lines_about(
         recorded_run.events, RunView(recorded_run.run)
@@ -62,7 +62,7 @@ def test_an_event_that_comes_again_is_not_told_again(recorded_run: Recording) ->
 
 
 def test_who_reads_on_from_an_event_sees_what_followed_it_with_the_right_figures(
-    recorded_run: Recording, capsys: pytest.CaptureFixture[str]
+    recorded_run: RecordingContent, capsys: pytest.CaptureFixture[str]
 ) -> None:
     scored = next(one.sequence for one in recorded_run.events if isinstance(one.event.data, ModelEvaluated))
     with run_display(recorded_run.run, since=scored) as display:
@@ -155,7 +155,7 @@ def test_a_log_is_never_silent_for_more_than_a_minute_and_less_after_news(still_
     assert longest_silence(still_s) == silence_s
 
 
-def test_who_looks_on_sees_each_step(recorded_run: Recording) -> None:
+def test_who_looks_on_sees_each_step(recorded_run: RecordingContent) -> None:
     view = RunView(recorded_run.run)
     steps = [detailed_line(stored, view) for stored in recorded_run.events if view.fold(stored)]
     assert "round 1 planned: 4 tasks" in steps

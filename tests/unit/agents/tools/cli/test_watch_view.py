@@ -19,7 +19,7 @@ from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.event_lines import progress_line, waiting_line
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT
 from fedbus.agents.tools.cli.watch_view import RunPicture
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from tests.builders import ANY_REF, RUN, START
 from tests.unit.agents.tools.analysis.report.runs import a_run
 from tests.vectors.run_views import interrupted
@@ -66,7 +66,7 @@ def test_an_open_round_shows_how_far_it_is_and_who_does_what() -> None:
     assert ["tab-2", "u2", "training", "3", "0", "0.500"] in [line.split() for line in lines]
 
 
-def test_each_wait_is_said_in_words(recorded_run: Recording) -> None:
+def test_each_wait_is_said_in_words(recorded_run: RecordingContent) -> None:
     view, said = RunView(recorded_run.run), dict[str, None]()
     for stored in recorded_run.events[:-1]:
         view.fold(stored)
@@ -115,7 +115,7 @@ def test_neither_a_pause_nor_a_slow_first_round_lengthens_the_expected_time() ->
     assert in_round_2["run"] < 80
 
 
-def test_the_last_picture_is_calm_and_has_each_model(recorded_run: Recording) -> None:
+def test_the_last_picture_is_calm_and_has_each_model(recorded_run: RecordingContent) -> None:
     lines = drawn(RunView.of(recorded_run.events))
     assert lines[0] == f"{recorded_run.run}: completed, 2 of 2 rounds, 0:08"
     assert lines[1] == "total    6 updates, 84 images trained"

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
-from fedbus.agents.runtime.run_control.data_summary import SMALL
+from fedbus.agents.runtime.run_control.data_summary import SMALL_MODEL
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.dashboard.data_worker import LABELLER_OPTION, MODEL_OPTION, TRUTH, choose
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
@@ -19,11 +19,11 @@ CLASSIFIER = f"model:{EXAMPLE_MODEL}"
 @pytest.mark.parametrize(
     ("classes", "model", "labeller", "expected"),
     [
-        (("cat", "dog"), "", "", (SMALL, TRUTH)),
+        (("cat", "dog"), "", "", (SMALL_MODEL, TRUTH)),
         (("cat", "dog"), DEFAULT_MODEL, "", (DEFAULT_MODEL, TRUTH)),
         (("cat", "dog"), FEW_PHOTOS_MODEL, "", (FEW_PHOTOS_MODEL, TRUTH)),
         (("cat", "dog"), "", CLASSIFIER, (DEFAULT_MODEL, CLASSIFIER)),
-        (("cat", "dog"), "", "openai", (SMALL, "openai")),
+        (("cat", "dog"), "", "openai", (SMALL_MODEL, "openai")),
         ((), "", "", (DEFAULT_MODEL, CLASSIFIER)),
         ((), "someone/model", "openai", ("someone/model", "openai")),
     ],
@@ -33,13 +33,15 @@ def test_photos_get_a_model_and_a_labeller_that_fit_each_other(
 ) -> None:
     photos = choose(classes, {MODEL_OPTION: model, LABELLER_OPTION: labeller})
     assert (photos.model, photos.labeller) == expected
-    assert {SMALL in photos.models, FEW_PHOTOS_MODEL in photos.models, TRUTH in photos.labellers} == {bool(classes)}
+    assert {SMALL_MODEL in photos.models, FEW_PHOTOS_MODEL in photos.models, TRUTH in photos.labellers} == {
+        bool(classes)
+    }
 
 
 @pytest.mark.parametrize(
     ("model", "labeller", "option"),
     [
-        (SMALL, "", MODEL_OPTION),
+        (SMALL_MODEL, "", MODEL_OPTION),
         (FEW_PHOTOS_MODEL, "", MODEL_OPTION),
         ("here", "", MODEL_OPTION),
         ("../model", "", MODEL_OPTION),

@@ -18,7 +18,7 @@ from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments import planned_run
-from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, Sweep, read_sweep_file, sweep_of
+from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, SweepPlan, read_sweep_file, sweep_of
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import PreparationListener
 from tests.run_options import run_in_file
@@ -26,11 +26,11 @@ from tests.run_options import run_in_file
 BASE: dict[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 2}
 
 
-def planned(**content: Any) -> Sweep:
+def planned(**content: Any) -> SweepPlan:
     return sweep_of({**BASE, **content}, Path())
 
 
-def digests(sweep: Sweep) -> list[str]:
+def digests(sweep: SweepPlan) -> list[str]:
     return [run.digest for run in sweep.runs]
 
 

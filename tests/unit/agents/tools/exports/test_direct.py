@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.tools.exports.trackers import connect_directly
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from tests.collector import collecting
 from tests.exporting import export, view_of
 
@@ -36,7 +36,7 @@ def test_a_loopback_address_needs_no_proxy(url: str) -> None:
 
 
 def test_a_collector_on_this_machine_gets_traces_despite_a_proxy(
-    recorded_run: Recording, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    recorded_run: RecordingContent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     view = view_of(recorded_run, "shop")
     with collecting() as collector:

@@ -11,7 +11,7 @@ import pytest
 
 from fedbus.agents.tools.exports import mlflow
 from fedbus.agents.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from tests.exporting import export, foreign, view_of
 
 pytestmark = foreign
@@ -32,7 +32,7 @@ def runs(client: Any) -> list[Any]:
 
 def test_all_parameters_are_logged_and_long_values_truncated(
     client: Any,
-    recorded_run: Recording,
+    recorded_run: RecordingContent,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
@@ -50,14 +50,14 @@ def test_all_parameters_are_logged_and_long_values_truncated(
 
 
 def test_runs_of_the_same_name_with_different_start_times_are_kept_apart(
-    client: Any, recorded_run: Recording, tmp_path: Path
+    client: Any, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     for later in (timedelta(), timedelta(days=1), timedelta()):
         export("mlflow", view_of(recorded_run, "shop", later), tmp_path)
     assert len({run.info.start_time for run in runs(client)}) == len(runs(client)) == 2
 
 
-def test_a_deleted_experiment_is_reported_by_name(client: Any, recorded_run: Recording, tmp_path: Path) -> None:
+def test_a_deleted_experiment_is_reported_by_name(client: Any, recorded_run: RecordingContent, tmp_path: Path) -> None:
     client.delete_experiment(client.create_experiment("fedbus"))
     with pytest.raises(TrackerRefusedError, match="experiment fedbus was deleted") as caught:
         export("mlflow", view_of(recorded_run, "shop"), tmp_path)
@@ -65,7 +65,7 @@ def test_a_deleted_experiment_is_reported_by_name(client: Any, recorded_run: Rec
 
 
 def test_a_file_that_is_not_a_database_is_reported_in_one_line_and_kept(
-    recorded_run: Recording, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    recorded_run: RecordingContent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "notes").write_text("no database\n" * 100)
     monkeypatch.setenv("MLFLOW_TRACKING_URI", f"sqlite:///{tmp_path / 'notes'}")
@@ -76,7 +76,7 @@ def test_a_file_that_is_not_a_database_is_reported_in_one_line_and_kept(
 
 
 def test_an_unreachable_server_is_reported_without_its_login(
-    recorded_run: Recording, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    recorded_run: RecordingContent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with socket.socket() as taken:
         # The port is bound but does not listen, so connections are refused.

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from tests.exporting import export, foreign, view_of
 
 DAY = timedelta(days=1)
@@ -24,7 +24,7 @@ def content(folder: Path) -> dict[str, bytes]:
 @pytest.mark.parametrize("name", ["rounds", "users", "clients"])
 @pytest.mark.parametrize("target", ["csv", "parquet"])
 def test_a_file_that_no_export_wrote_is_not_overwritten(
-    target: str, name: str, text: str, recorded_run: Recording, tmp_path: Path
+    target: str, name: str, text: str, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     file = tmp_path / "shop" / f"{name}.{target}"
     file.parent.mkdir()
@@ -37,7 +37,7 @@ def test_a_file_that_no_export_wrote_is_not_overwritten(
 
 @pytest.mark.parametrize("target", ["csv", "parquet"])
 def test_tables_of_an_earlier_run_of_the_same_name_are_replaced(
-    target: str, recorded_run: Recording, tmp_path: Path
+    target: str, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     for shift in (timedelta(), DAY):
         export(target, view_of(recorded_run, "shop", shift), tmp_path)
@@ -48,7 +48,7 @@ def test_tables_of_an_earlier_run_of_the_same_name_are_replaced(
 
 @foreign
 def test_tensorboard_keeps_event_files_that_do_not_belong_to_this_run(
-    recorded_run: Recording, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    recorded_run: RecordingContent, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     writers = pytest.importorskip("tensorboard.summary.writer.event_file_writer")
     export("tensorboard", view_of(recorded_run, "shop", DAY), tmp_path)
@@ -67,7 +67,9 @@ def test_tensorboard_keeps_event_files_that_do_not_belong_to_this_run(
 
 @pytest.mark.large
 @foreign
-def test_wandb_keeps_folders_of_other_runs_and_of_the_user(wandb: Any, recorded_run: Recording, tmp_path: Path) -> None:
+def test_wandb_keeps_folders_of_other_runs_and_of_the_user(
+    wandb: Any, recorded_run: RecordingContent, tmp_path: Path
+) -> None:
     export("wandb", view_of(recorded_run, "pet-shop"), tmp_path)
     export("wandb", view_of(recorded_run, "shop", DAY), tmp_path)
     wandb.init(project="mine", id="shop", dir=str(tmp_path), config={"data": "photos"}).finish()

@@ -10,7 +10,7 @@ import pytest
 
 from fedbus.agents.tools.exports.exporter import exporter, settings, settled
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, TrackerRefusedError
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from tests.exporting import export, foreign, view_of
 from tests.wandb_server import Server, serving
 
@@ -29,7 +29,7 @@ def server(wandb: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
 
 
 def test_an_online_run_that_no_export_wrote_is_not_continued(
-    server: Server, recorded_run: Recording, tmp_path: Path
+    server: Server, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     server.config = {"data": "photos"}
     with pytest.raises(ExportOccupiedError, match="another run with the id shop"):
@@ -39,7 +39,7 @@ def test_an_online_run_that_no_export_wrote_is_not_continued(
 
 @pytest.mark.parametrize("exists", [False, True])
 def test_a_new_run_and_an_export_of_an_earlier_version_are_opened(
-    exists: bool, server: Server, recorded_run: Recording, tmp_path: Path
+    exists: bool, server: Server, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     view = view_of(recorded_run, "shop")
     server.config = dict(settings(view)) if exists else None
@@ -47,14 +47,14 @@ def test_a_new_run_and_an_export_of_an_earlier_version_are_opened(
     assert set(server.opened) == {"shop"}
 
 
-def test_a_wrong_key_is_reported_with_a_hint(server: Server, recorded_run: Recording, tmp_path: Path) -> None:
+def test_a_wrong_key_is_reported_with_a_hint(server: Server, recorded_run: RecordingContent, tmp_path: Path) -> None:
     server.status = 401
     with pytest.raises(TrackerRefusedError, match="401") as caught:
         export("wandb", view_of(recorded_run, "shop"), tmp_path)
     assert "WANDB_API_KEY" in caught.value.hint
 
 
-def test_two_exports_in_one_process_do_not_mix(wandb: Any, recorded_run: Recording, tmp_path: Path) -> None:
+def test_two_exports_in_one_process_do_not_mix(wandb: Any, recorded_run: RecordingContent, tmp_path: Path) -> None:
     views = [view_of(recorded_run, name) for name in ("shop", "pet-shop")]
     exporters = [(exporter("wandb", view.run, tmp_path), view) for view in views]
     for opened, view in exporters:
@@ -70,7 +70,7 @@ def test_two_exports_in_one_process_do_not_mix(wandb: Any, recorded_run: Recordi
 
 
 def test_an_export_of_an_earlier_version_is_recognised_by_its_config(
-    wandb: Any, recorded_run: Recording, tmp_path: Path
+    wandb: Any, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     view = view_of(recorded_run, "shop")
     wandb.init(project="fedbus", id="shop", dir=str(tmp_path), config=settings(view), mode="offline").finish()

@@ -6,7 +6,15 @@ import random
 
 import pytest
 
-from fedbus.agents.tools.lesson.classroom import ANIMALS, SILENT_S, Classroom, LessonError, Model, Phone, quorum_among
+from fedbus.agents.tools.lesson.classroom import (
+    ANIMALS,
+    SILENT_S,
+    Classroom,
+    LessonError,
+    Phone,
+    RoundModel,
+    quorum_among,
+)
 from fedbus.agents.tools.lesson.messages import (
     MAX_PHONES,
     MAX_PHOTOS,
@@ -22,8 +30,8 @@ READY = PhoneReport(photos=(5, 5), is_loaded=True)
 CHOICE = random.Random(0)
 
 
-def model(**fields: object) -> Model:
-    return Model(ANY_REF, ANY_REF, **fields)
+def model(**fields: object) -> RoundModel:
+    return RoundModel(ANY_REF, ANY_REF, **fields)
 
 
 def class_of(phones: int, report: PhoneReport = READY) -> tuple[Classroom, list[Phone]]:

@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.lesson.model_folder import artifacts_for, prepare
+from fedbus.agents.tools.lesson.model_folder import ensure_lesson_artifacts, prepare
 from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
@@ -60,7 +60,7 @@ def test_other_content_is_not_overwritten(name: str, tmp_path: Path) -> None:
 def test_the_artifacts_of_another_model_are_refused(tmp_path: Path) -> None:
     (tmp_path / "2-things").symlink_to(DEFAULT_ARTIFACTS)
     with pytest.raises(ManifestError, match="another model"):
-        artifacts_for(tmp_path, 2)
+        ensure_lesson_artifacts(tmp_path, 2)
 
 
 @pytest.mark.large
@@ -68,14 +68,14 @@ def test_the_artifacts_of_another_model_are_refused(tmp_path: Path) -> None:
 def test_a_prepared_folder_can_be_copied_and_repaired(built_once: BuiltOnce, tmp_path: Path) -> None:
     stick = shutil.copytree(lesson_model(built_once), tmp_path / "stick", symlinks=True)
     for things in range(2, 6):
-        folder = artifacts_for(stick, things)
+        folder = ensure_lesson_artifacts(stick, things)
         manifest = load_manifest(folder)
         assert [tensor.shape for tensor in manifest.trainable] == [(things, 1024)]
         assert not np.fromfile(folder / "trainable.f32", np.float32).any()
         assert sum(file.size for file in manifest.files_of(STEP).values()) < 12_000_000
-    (artifacts_for(stick, 3) / "prefix.onnx").write_bytes(b"cut off")
+    (ensure_lesson_artifacts(stick, 3) / "prefix.onnx").write_bytes(b"cut off")
     with pytest.raises(ManifestError, match=r"no complete model.*prefix\.onnx"):
-        artifacts_for(stick, 3)
+        ensure_lesson_artifacts(stick, 3)
     lines: list[str] = []
     with hub_model(FEW_PHOTOS_MODEL):
         prepare(stick, report=lines.append)

@@ -20,7 +20,7 @@ from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.tables import table_of
 from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.agents.tools.simulation.learner import Vector
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete, simulate
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, run_to_end, simulate
 from fedbus.data.user_dataset import decode_examples
 from tests.builders import config as run_config
 from tests.small_data import sources
@@ -76,7 +76,7 @@ def test_a_backdoor_changes_images_of_hostile_users_and_no_true_label() -> None:
 def test_a_run_with_the_same_data_has_no_patches_left() -> None:
     run = attacked("backdoor")
     config = run.started.config.model_copy(update={"attack": None})
-    again = complete(start_run(run.bus, "again", config, objects_of(run.started)))
+    again = run_to_end(start_run(run.bus, "again", config, objects_of(run.started)))
     dataset = json.loads(run.bus.objects.read(again.dataset))
     honest = simulate("honest", config, sources(), SimulationOptions(workers=1, train=shifted))
     assert dataset == json.loads(honest.bus.objects.read(honest.started.dataset))

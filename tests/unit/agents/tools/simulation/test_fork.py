@@ -12,13 +12,13 @@ import pytest
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.from_run import fork_of, stored_sources, successor_of
-from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, merge_settings, run_of
+from fedbus.agents.runtime.run_control.from_run import fork_of, put_fork_sources, successor_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, merge_settings, resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, complete, simulate
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, run_to_end, simulate
 from tests.run_options import run_in_file
 from tests.small_data import sources
 from tests.verified import problems_of
@@ -29,7 +29,7 @@ STRAGGLERS = {"select": "all", "epochs": 2, "stragglers": {"fraction": 0.5}}
 
 
 def original(**settings: Any) -> SimulatedBus:
-    return simulate("original", run_of({**SMALL, **settings}, Path()).config, sources(), OPTIONS)
+    return simulate("original", resolve_settings({**SMALL, **settings}, Path()).config, sources(), OPTIONS)
 
 
 def forked(run: SimulatedBus, at: int, folder: Path, **changes: Any) -> SimulatedBus:
@@ -38,7 +38,7 @@ def forked(run: SimulatedBus, at: int, folder: Path, **changes: Any) -> Simulate
         copies = await copy_sources(run.bus, fork.sources, folder)
         for ref in fork.states.values():
             await copies.objects.put(await run.bus.objects.get(ref))
-        return fork.config, await stored_sources(copies.objects, fork), copies
+        return fork.config, await put_fork_sources(copies.objects, fork), copies
 
     config, objects, copies = asyncio.run(copied())
     return simulate(f"{run.started.run}-{at}", config, objects, OPTIONS, copies)
@@ -70,7 +70,7 @@ def test_a_fork_repeats_the_rest_of_the_run(settings: dict[str, Any], tmp_path: 
 
 def test_users_without_a_task_in_the_fork_are_measured_with_their_earlier_personal_models(tmp_path: Path) -> None:
     def accuracies(run: SimulatedBus) -> dict[str, float]:
-        results = complete(measure_users(run.bus, list(run.bus.log), alone=False, workers=1))
+        results = run_to_end(measure_users(run.bus, list(run.bus.log), alone=False, workers=1))
         return dict(zip(results.users, results.after.tolist(), strict=True))
 
     run = original(rounds=1, training={"select": "all", "epochs": 5, "ditto": 0.1})
@@ -115,15 +115,15 @@ def test_the_settings_file_of_a_fork_starts_the_same_run_again(run: SimulatedBus
 
     again = run_in_file(file)
     assert isinstance(again.sources, RunObjects)
-    started = complete(start_run(fork.bus, "again", again.config, again.sources))
+    started = run_to_end(start_run(fork.bus, "again", again.config, again.sources))
     assert (started.forked_from, started.dataset) == (fork.started.forked_from, fork.started.dataset)
 
 
 def test_a_new_run_from_the_model_of_a_fork_is_no_fork(run: SimulatedBus, tmp_path: Path) -> None:
     fork = forked(run, 2, tmp_path)
-    successor = complete(successor_of(fork.bus, fork.started, None, {}))
+    successor = run_to_end(successor_of(fork.bus, fork.started, None, {}))
     assert successor.file.sources.forked_from is None
-    started = complete(start_run(fork.bus, "new", successor.file.config, successor.file.sources))
+    started = run_to_end(start_run(fork.bus, "new", successor.file.config, successor.file.sources))
     assert started.dataset == run.started.dataset
 
 
@@ -141,14 +141,14 @@ def test_a_new_run_from_the_model_of_a_fork_is_no_fork(run: SimulatedBus, tmp_pa
 )
 def test_an_impossible_fork_is_refused(run: SimulatedBus, at: int, changes: dict[str, Any], message: str) -> None:
     with pytest.raises(RunFileError, match=message):
-        complete(fork_of(run.bus, run.started, at, changes))
+        run_to_end(fork_of(run.bus, run.started, at, changes))
 
 
 @pytest.mark.parametrize(("at", "changes"), [(0, {"seed": 1, "held_back": 0.4}), (1, {"seed": 1, "held_back": 0})])
 def test_the_seed_can_change_if_no_trained_example_is_held_back(
     run: SimulatedBus, at: int, changes: dict[str, Any]
 ) -> None:
-    fork = complete(fork_of(run.bus, run.started, at, changes))
+    fork = run_to_end(fork_of(run.bus, run.started, at, changes))
     assert (fork.config.seed, fork.config.held_back) == (1, changes["held_back"])
 
 

@@ -15,7 +15,7 @@ import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.engines import engines
-from fedbus.agents.runtime.run_control.run_file import run_of
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.artifacts.building.build import build_artifacts
@@ -32,7 +32,7 @@ ALL = {"select": "all", "batch_size": 4}
 
 
 def simulated(artifacts: Path, settings: dict[str, Any], **options: Any) -> SimulatedBus:
-    config = run_of({"users": 3, "images_per_user": 6, "rounds": 2, **settings}, Path()).config
+    config = resolve_settings({"users": 3, "images_per_user": 6, "rounds": 2, **settings}, Path()).config
     return simulate("trial", config, sources(artifacts), SimulationOptions(**{"workers": 1, **options}))
 
 

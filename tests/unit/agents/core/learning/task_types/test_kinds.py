@@ -18,13 +18,13 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ModelFacts
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
-from fedbus.artifacts.task_type_names import DEFAULT_KIND
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import encode_examples
 from tests.unit.agents.core.learning.models import GREY, LETTERS, MESSAGES, TABLE
 
-KIND = open_task_type(DEFAULT_KIND, GREY)
+KIND = open_task_type(DEFAULT_TASK_TYPE, GREY)
 IMAGES = np.random.default_rng(3).integers(0, 256, (5, 6, 6, 1), np.uint8)
 REF = Ref(name="sha256-" + "0" * 64, size=12, sha256="0" * 64)
 TASK = TaskAssigned(run="r", round=1, user="u", shard=REF, labels=(0, 2, None, 1, 2), spec=REF, seed=77)
@@ -42,8 +42,8 @@ SPEC = TaskSpec(
 
 
 def test_image_classification_is_the_default_task_type() -> None:
-    assert DEFAULT_KIND == ArtifactManifest.model_fields["kind"].default == "image-classification"
-    assert DEFAULT_KIND in task_types()
+    assert DEFAULT_TASK_TYPE == ArtifactManifest.model_fields["kind"].default == "image-classification"
+    assert DEFAULT_TASK_TYPE in task_types()
 
 
 @pytest.mark.parametrize("name", ["", "image_classification", "contracts", "poetry", "../task"])
@@ -179,7 +179,7 @@ def test_texts_with_many_outputs_are_predicted_in_small_batches() -> None:
     classes = tuple(f"token {at}" for at in range(8_192))
     assert open_task_type("text", LETTERS.model_copy(update={"classes": classes, "tokens": 128})).at_once == 16
     assert open_task_type("text", LETTERS.model_copy(update={"classes": classes, "tokens": 10_000})).at_once == 1
-    assert open_task_type(DEFAULT_KIND, GREY.model_copy(update={"classes": classes})).at_once == 2_048
+    assert open_task_type(DEFAULT_TASK_TYPE, GREY.model_copy(update={"classes": classes})).at_once == 2_048
 
 
 @pytest.mark.parametrize(
@@ -204,7 +204,7 @@ def test_a_dataset_that_does_not_fit_the_model_is_rejected(kind: str, examples: 
 
 @pytest.mark.parametrize(
     ("kind", "model"),
-    [("vectors", GREY), ("text", MESSAGES), ("text-classification", LETTERS), (DEFAULT_KIND, LETTERS)],
+    [("vectors", GREY), ("text", MESSAGES), ("text-classification", LETTERS), (DEFAULT_TASK_TYPE, LETTERS)],
 )
 def test_a_model_for_other_data_is_rejected(kind: str, model: ModelFacts) -> None:
     with pytest.raises(UserDatasetError, match="does not take"):

@@ -11,19 +11,19 @@ from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted
 from fedbus.agents.tools.analysis.what_if import OtherAggregation, aggregate_again
-from fedbus.bus.recording.files import Recording
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 
 ALL = ("user-000", "user-001", "user-002", "user-003")
 
 
-def start_of(recording: Recording, other: OtherAggregation = OtherAggregation()) -> RunStarted:  # noqa: B008
+def start_of(recording: RecordingContent, other: OtherAggregation = OtherAggregation()) -> RunStarted:  # noqa: B008
     started = recording.events[0].event.data
     assert isinstance(started, RunStarted)
     return other.start_of(started, ALL)
 
 
-def with_norms(recording: Recording) -> list[Stored]:
+def with_norms(recording: RecordingContent) -> list[Stored]:
     """Return the events with the norm of each update, which the gateway did not record then."""
     events = []
     for stored in recording.events:
@@ -35,14 +35,14 @@ def with_norms(recording: Recording) -> list[Stored]:
     return events
 
 
-def test_the_recorded_rules_give_the_recorded_models(recorded_run: Recording) -> None:
+def test_the_recorded_rules_give_the_recorded_models(recorded_run: RecordingContent) -> None:
     rounds = list(aggregate_again(recorded_run.events, recorded_run.objects, start_of(recorded_run)))
     assert [(aggregated.published.round, aggregated.is_recorded) for aggregated in rounds] == [(1, True), (2, True)]
 
 
 @pytest.mark.parametrize(("strategy", "clip_to_median"), [("fedavg", 0), ("fedavg", 0.8), ("median", None)])
 def test_a_user_can_be_left_out_of_all_rounds_or_of_one_after_the_others(
-    recorded_run: Recording, strategy: str, clip_to_median: float | None
+    recorded_run: RecordingContent, strategy: str, clip_to_median: float | None
 ) -> None:
     """Subtracting one update from a sum gives the same bits as adding only the others, also if updates are clipped."""
     changed = start_of(recorded_run, OtherAggregation(strategy, clip_to_median=clip_to_median))
@@ -58,7 +58,7 @@ def test_a_user_can_be_left_out_of_all_rounds_or_of_one_after_the_others(
                 assert np.array_equal(models[user], aggregated.model)
 
 
-def test_a_strategy_continues_with_the_server_state_that_it_would_have_had(recorded_run: Recording) -> None:
+def test_a_strategy_continues_with_the_server_state_that_it_would_have_had(recorded_run: RecordingContent) -> None:
     changed = start_of(recorded_run, OtherAggregation("fedadam", {"beta1": 0.5}, 0))
     first, second = aggregate_again(recorded_run.events, recorded_run.objects, changed)
     updates = [
@@ -73,13 +73,13 @@ def test_a_strategy_continues_with_the_server_state_that_it_would_have_had(recor
     assert np.all(mean >= np.min(updates, axis=0) - 1e-6)
 
 
-def test_settings_of_the_recorded_strategy_stay_unless_they_are_changed(recorded_run: Recording) -> None:
+def test_settings_of_the_recorded_strategy_stay_unless_they_are_changed(recorded_run: RecordingContent) -> None:
     adam = start_of(recorded_run, OtherAggregation("fedadam", {"beta1": 0.5}))
     assert OtherAggregation(settings={"tau": 0.01}).start_of(adam, ALL).config.strategy_settings["beta1"] == 0.5
     assert OtherAggregation("fedavg", clip_to_median=0).start_of(adam, ALL).config.clip_to_median is None
 
 
-def test_hostile_users_can_forge_recorded_updates(recorded_run: Recording) -> None:
+def test_hostile_users_can_forge_recorded_updates(recorded_run: RecordingContent) -> None:
     attack = AttackSpec(kind="sign-flip", users=0.25)
     changed = start_of(recorded_run, OtherAggregation(attack=attack, clip_to_median=0))
     (hostile,) = changed.attackers
@@ -101,7 +101,7 @@ def test_hostile_users_can_forge_recorded_updates(recorded_run: Recording) -> No
     ],
 )
 def test_what_recorded_updates_cannot_show_is_refused(
-    recorded_run: Recording, other: OtherAggregation, message: str
+    recorded_run: RecordingContent, other: OtherAggregation, message: str
 ) -> None:
     with pytest.raises(SettingsConflictError, match=message):
         start_of(recorded_run, other)
