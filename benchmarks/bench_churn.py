@@ -20,7 +20,8 @@ from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import RoundClosed, RoundStarted, TaskAssigned
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background

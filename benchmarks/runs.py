@@ -17,7 +17,8 @@ from typing import Any
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import client_commands, running_system
 from fedbus.bus.client import Bus

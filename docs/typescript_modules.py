@@ -238,7 +238,7 @@ RENAMED = {
     "EntryState": "SweepEntry",
     "EvaluationDetails": "Details",
     "Field": "FormField",
-    "Problem": "DataProblem",
+    "JobProblem": "DataProblem",
     "JobStatus": "PreparationReport",
     "RunState": "SweepRun",
     "TaskAssigned": "Task",

@@ -16,7 +16,7 @@ from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, config_names
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.request import (

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.run_setup import RunSources, user_name
+from fedbus.agents.runtime.run_control.run_sources import RunSources, user_name
 from fedbus.agents.tools.simulation.custom_training import TrainUser
 from fedbus.agents.tools.simulation.devices import (
     Device,

@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.data.dataset import load_dataset, write_dataset
 
 EVERY = 20

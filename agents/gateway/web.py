@@ -1,14 +1,10 @@
-"""The gateway's ASGI application: its paths and metrics, its checks of every request, and its security headers."""
+"""Assemble the gateway's ASGI application from its paths, its static files and its security headers."""
 
 from __future__ import annotations
 
 import asyncio
-import ipaddress
-import logging
 import os
-import re
-import socket
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from importlib.metadata import version
@@ -27,26 +23,18 @@ from fedbus.agents.gateway.access import GRANT, aborted_with_token
 from fedbus.agents.gateway.client_package import ClientPackage
 from fedbus.agents.gateway.client_paths import ClientPaths
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.cross_origin import METHODS, PUBLIC_HEADERS, CrossOrigin, OriginRule, is_preflight
+from fedbus.agents.gateway.cross_origin import PUBLIC_HEADERS, CrossOrigin, OriginRule
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
+from fedbus.agents.gateway.host_guard import HostGuard, own_names
 from fedbus.agents.gateway.objects import ObjectPaths
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.request_body import Handler
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.websocket import ClientSocket
-from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.logs import escaped
 
-log = logging.getLogger(__name__)
-CLOSE_HEADERS = {"Connection": "close"}
-SHOWN_HOST_CHARACTERS = 100
-"""Characters of a refused host in the response and the log: any client can send a long one."""
-_PLAIN_NAME = re.compile(rf"[a-z0-9_][a-z0-9_.-]{{0,{SHOWN_HOST_CHARACTERS - 1}}}")
-"""A name that an operator can paste into a shell: none of its characters has a meaning there."""
 HASHED_FOLDER = "assets"
 """The folder of files whose names contain a hash of their content, so that browsers can keep them."""
 NOT_BUILT_PAGE = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
@@ -71,105 +59,6 @@ ISOLATION_HEADERS = {
     "Cross-Origin-Resource-Policy": "same-origin",
 }
 """Headers for cross-origin isolation, without which browsers do not let a page train with several threads."""
-
-
-class HostRefusedError(FedbusError):
-    """The request names a host that the gateway does not serve."""
-
-    code = "host"
-
-
-class HostGuard:
-    """Passes requests to ``app`` if they name this gateway, use a supported method and state their length only once.
-
-    The check of the name prevents DNS rebinding: a foreign web page can let its own name resolve to this machine, and
-    its scripts may then send requests to local services. They cannot change the ``Host`` header, though. Requests that
-    name an IP address are served, because DNS rebinding needs a name.
-
-    While clients need a token, every host name is served. Foreign pages have no token, because browsers store the
-    gateway's token only for the gateway's own name.
-
-    Args:
-        names: host names of this gateway.
-        post_paths: the paths that support POST.
-        is_open: returns True while clients need no token.
-    """
-
-    def __init__(
-        self, app: ASGIApp, names: Iterable[str], post_paths: Sequence[re.Pattern[str]], *, is_open: Callable[[], bool]
-    ) -> None:
-        self._is_open = is_open
-        self._post_paths = post_paths
-        self._app = app
-        self._names = frozenset(name.lower().rstrip(".") for name in names)
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve or refuse one request or WebSocket."""
-        headers = Headers(scope=scope)
-        if scope["type"] == "http" and "content-length" in headers and "transfer-encoding" in headers:
-            # Such a request can smuggle a second one past a proxy (RFC 9112, section 6.1).
-            refused = PlainTextResponse(
-                "send either Content-Length or Transfer-Encoding, not both\n", 400, CLOSE_HEADERS
-            )
-            await refused(scope, receive, send)
-            return
-        try:
-            self._check(headers.getlist("host"))
-        except HostRefusedError as error:
-            log.info("refused a request: %s", escaped(error.message))
-            response: Response = PlainTextResponse(f"{error.message} ({error.hint}) [{error.code}]\n", 421)
-        else:
-            takes_post = any(path.fullmatch(scope["path"]) for path in self._post_paths)
-            methods = (*METHODS, "POST") if takes_post else METHODS
-            if scope["type"] != "http" or scope["method"] in methods or is_preflight(scope):
-                await self._app(scope, receive, send)
-                return
-            # The connection is closed, because its next bytes may be an unread body or data for a CONNECT tunnel.
-            response = PlainTextResponse(
-                f"this path supports only {', '.join(methods)}\n", 405, {"Allow": ", ".join(methods)} | CLOSE_HEADERS
-            )
-        await response(scope, receive, send)
-
-    def _check(self, hosts: list[str]) -> None:
-        """Check the ``Host`` headers. A request without any is accepted, because browsers always send one.
-
-        Raises:
-            HostRefusedError: there are several hosts, or the gateway is open and does not have this name.
-        """
-        if not hosts:
-            return
-        name = _host_name(hosts[0])
-        if len(hosts) > 1 or not (name in self._names or _is_address(name) or not self._is_open()):
-            shown = f"{hosts[0][:SHOWN_HOST_CHARACTERS]!r}{'…' if len(hosts[0]) > SHOWN_HOST_CHARACTERS else ''}"
-            raise HostRefusedError(f"this gateway does not serve the host name {shown}", hint=_how_to_serve(name))
-
-
-def _how_to_serve(name: str) -> str:
-    """Return the command for the operator to allow a host name, with NAME as a placeholder if it is not a plain one."""
-    plain = name if _PLAIN_NAME.fullmatch(name) else "NAME"
-    return f"its operator can allow it: FEDBUS_GATEWAY_HOSTS={plain} fedbus up; commas separate several names"
-
-
-def _host_name(host: str) -> str:
-    """Return the name in a ``Host`` header without its port, in lower case."""
-    name, _, port = host.rpartition(":")
-    bare = name if name and port.isdecimal() else host
-    return bare.removesuffix(":").lower().rstrip(".")
-
-
-def _own_names(listens_on: str, more: Iterable[str]) -> set[str]:
-    """Return the host names of a gateway that listens on this address; ``more`` are those that the operator set."""
-    # The operator may have copied a name with its port from the address bar. IPv6 addresses have more than one colon.
-    names = {"localhost", listens_on, *(_host_name(name) if name.count(":") == 1 else name for name in more)}
-    return names if is_loopback(listens_on) else {*names, socket.gethostname(), socket.getfqdn()}
-
-
-def _is_address(name: str) -> bool:
-    try:
-        ipaddress.ip_address(name.removeprefix("[").removesuffix("]"))
-    except ValueError:
-        return False
-    return True
 
 
 class DashboardFiles(StaticFiles):
@@ -356,7 +245,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         dashboard,
     ]
     headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | _transport_security(settings)
-    names = _own_names(settings.host, settings.hosts)
+    names = own_names(settings.host, settings.hosts)
     async with routing(driver, routes) as served:
         post_paths = [it.path_regex for it in served if isinstance(it, Route) and "POST" in (it.methods or ())]
         shared = CrossOrigin(Starlette(routes=served), origins, package.is_public)

@@ -16,7 +16,15 @@ from functools import partial
 from http import HTTPStatus
 
 from fedbus.agents.core.privacy.masks import RandomBytes
-from fedbus.agents.core.rounds.helper_rules import HelperRun, NewAnswer, ReadSpec, Refusal, SendAgain, opened_with
+from fedbus.agents.core.rounds.helper_rules import (
+    HelperRun,
+    NewAnswer,
+    ReadSpec,
+    Refusal,
+    SendAgain,
+    has_helper,
+    opened_with,
+)
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     HelperJoined,
@@ -61,7 +69,7 @@ async def follow_run(gateway: Gateway, folder: HelperFolder, run: str, noise_sou
         while followed is None and first is not None:
             # Events before the run's start have no effect.
             if (stored := _parsed(first, run)) is not None and isinstance(started := stored.event.data, RunStarted):
-                if started.config.protection is None or folder.name not in started.config.protection.helpers:
+                if not has_helper(started, folder.name):
                     return
                 followed = _FollowedRun(gateway, folder, started, stored.event.id, noise_source)
             else:

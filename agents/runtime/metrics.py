@@ -25,7 +25,7 @@ from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.workers.consumer import Measured
 
-SHOWN_CONSUMERS = 20
+SHOWN_UNREADABLE_EVENTS = 20
 """Maximum number of unreadable events that ``/readyz`` lists, so that its answer stays short."""
 BROKER_S = 1.0
 """Seconds to wait for the broker's metrics. If it does not answer in time, the response lacks them."""
@@ -79,10 +79,10 @@ class Telemetry:
             lost = self.bus.unreadable if self.bus else ()
             gaps = [
                 f"event {at} of the stream cannot be read: the broker's store is damaged"
-                for at in lost[:SHOWN_CONSUMERS]
+                for at in lost[:SHOWN_UNREADABLE_EVENTS]
             ]
-            if len(lost) > SHOWN_CONSUMERS:
-                gaps.append(f"and {len(lost) - SHOWN_CONSUMERS} more")
+            if len(lost) > SHOWN_UNREADABLE_EVENTS:
+                gaps.append(f"and {len(lost) - SHOWN_UNREADABLE_EVENTS} more")
             text = "\n".join([f"not ready: {why}" if why else "ready", *gaps])
             return PlainTextResponse(f"{text}\n", 503 if why else 200)
 

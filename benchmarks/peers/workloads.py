@@ -19,7 +19,7 @@ from fedbus.agents.core.labels.sources import simulated_labels
 from fedbus.agents.core.rounds.plan import learning_rate_of
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, user_name
+from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources, user_name
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest

@@ -26,7 +26,8 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, SiteUsers
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.location import SITE_FILE
-from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.agents.tools.system.client_mix import ClientMix

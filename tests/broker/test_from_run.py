@@ -13,7 +13,8 @@ from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.run_control.run_lookup import BEST
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, DataMismatchError
+from fedbus.agents.runtime.run_control.run_setup import DataMismatchError
+from fedbus.agents.runtime.run_control.run_sources import DataForModel
 from fedbus.bus.client import Bus
 from fedbus.data.tables.schema import Scaling
 from tests.broker.test_model_export import evaluate, started

@@ -14,7 +14,8 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, put_sources, read_sources
+from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, put_sources
+from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
 from fedbus.agents.tools.cli.data import app
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import MAX_CLASSES

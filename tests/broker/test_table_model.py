@@ -13,7 +13,8 @@ import pytest
 import torch
 
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunSources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunSources
 from fedbus.agents.tools.analysis.model_export import fetched_model, write_model
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.usage import ROWS

@@ -18,7 +18,8 @@ from PIL import Image
 from playwright.async_api import Browser, BrowserContext, Page, Route, WebSocket, expect
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
-from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors

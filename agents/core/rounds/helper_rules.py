@@ -67,13 +67,18 @@ def statement_for(started: RunStarted, helper: str, seal_key: str) -> Statement:
     )
 
 
+def has_helper(started: RunStarted, helper: str) -> bool:
+    """Return whether a run names this helper. A plain run has none."""
+    return started.config.protection is not None and helper in started.config.protection.helpers
+
+
 def check_joined(started: RunStarted, joined: HelperJoined) -> None:
     """Check that a helper belongs to a run, and has signed its terms.
 
     Raises:
         StatementError: it does not, or has not.
     """
-    if started.config.protection is None or joined.helper not in started.config.protection.helpers:
+    if not has_helper(started, joined.helper):
         raise StatementError(f"the run {started.run} has no helper {joined.helper}")
     statement = verified(joined.signed)
     if statement != statement_for(started, joined.helper, statement.seal_key):

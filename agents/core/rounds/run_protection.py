@@ -51,11 +51,13 @@ class Protection:
         helpers: the names of the run's helpers, in the order of an update's seals.
         has_reports: whether each upload contains its user's accuracy and loss, of which the run publishes the means.
         new_sum: creates the sum of a round, which adds the updates and knows when the model can be made.
+        why_statistics_are_clipped: explains to the operator what clipping does to the statistics of batch norms.
     """
 
     helpers: tuple[str, ...] = ()
     has_reports = False
     new_sum: type[RoundSum] = RoundSum
+    why_statistics_are_clipped = "they count towards the norm to which updates are clipped"
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
         """Return the dispatcher's rules for the run. ``assigned`` returns the users with a task in a round."""
@@ -100,6 +102,7 @@ class _Masked(Protection):
 
     has_reports = True
     new_sum = MaskedRoundSum
+    why_statistics_are_clipped = "a protected run has to clip them and add its noise, because they reveal data too"
 
     def __init__(self, helpers: tuple[str, ...]) -> None:
         self.helpers = helpers

@@ -13,9 +13,8 @@ import numpy as np
 from pydantic import InstanceOf
 
 from fedbus.agents.core.learning.limits import FRACTION_BITS
-from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.accumulators import RunningMean
-from fedbus.agents.core.strategies.registry import AnyStrategy, built_in
+from fedbus.agents.core.strategies.registry import AnyStrategy
 from fedbus.agents.core.strategies.strategy import (
     ONE_STEP,
     Accumulator,
@@ -39,23 +38,6 @@ def batch_norms_of(manifest: ArtifactManifest) -> tuple[int, ...]:
         channels.append(manifest.trainable[len(names) - 1].count)
         del names[-2:]
     return tuple(reversed(channels))
-
-
-def statistics_warnings(config: RunConfig, manifest: ArtifactManifest) -> list[str]:
-    """Return a sentence if the run's settings cannot give the model's batch norms the right statistics."""
-    strategy = built_in().get(config.strategy)
-    if config.protection is not None:
-        why = "a protected run has to clip them and add its noise, because they reveal data too"
-    elif config.clip_norm is not None:
-        why = "they count towards the norm to which updates are clipped"
-    elif config.encoding.startswith("topk"):
-        why = f"`training.encoding={config.encoding}` sends only some of them, in place of weights"
-    elif config.asynchronous is not None and strategy and strategy.AVERAGES_STATISTICS:
-        why = f"`strategy={config.strategy}` mixes those of models of different ages"
-    else:
-        return []
-    text = f"The batch norms will have inexact running statistics: {why}. A model with GroupNorm needs none."
-    return [text] if batch_norms_of(manifest) else []
 
 
 def averaging_statistics(strategy: AnyStrategy, batch_norms: Sequence[int]) -> AnyStrategy:

@@ -1,4 +1,4 @@
-"""Check that the settings of a run fit each other and its model, and set the defaults that depend on others."""
+"""Check that the settings of a run fit each other and its model."""
 
 from __future__ import annotations
 
@@ -190,30 +190,6 @@ def _check_asynchronous(config: RunConfig, spec: AsynchronousSpec) -> None:
             f"a buffer of {number_of(spec.buffer, 'updates')} never fills: {number_of(busy, 'users')} train at a time",
             hint="use a smaller `asynchronous.buffer`, more `users` or a larger `fraction`",
         )
-
-
-def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
-    """Return the config with the defaults that depend on its data, task type and selection of examples.
-
-    Runs that do not train on misclassified images use plain batches without augmented copies.
-
-    Args:
-        sample: whether all users have the bundled sample. Labelling errors are simulated by default only there.
-
-    Raises:
-        SettingsConflictError: the config sets a number of augmented copies, but the run does not use any.
-    """
-    if not sample and "error_rate" not in config.labelling.model_fields_set:
-        config = config.model_copy(update={"labelling": config.labelling.model_copy(update={"error_rate": 0.0})})
-    training, steps = config.training, config.steps
-    if steps.batch_size is None:
-        return config
-    if training.augmentations and "augmentations" in training.model_fields_set:
-        raise SettingsConflictError(
-            "only misclassified images get augmented copies",
-            hint="omit the augmentations, or train on misclassified images (`training.train_on=misclassified`)",
-        )
-    return config.model_copy(update={"training": training.model_copy(update=steps._asdict())})
 
 
 def is_defended(config: RunConfig) -> bool:

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import find

@@ -20,7 +20,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import all_settings, tables_merged
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_checks import check_form
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_input import form_of, quantity_of

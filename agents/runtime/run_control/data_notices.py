@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
 from fedbus.agents.runtime.location import SEEN_BY_SITES, read_site
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER, UserExamples, manifest_in, partition_for, users_in
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, Dataset

@@ -34,7 +34,8 @@ from fedbus.agents.runtime.run_control.run_file import (
     resolve_choices,
 )
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far, find_models
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunObjects, RunSources, put_with_states
+from fedbus.agents.runtime.run_control.run_setup import put_with_states
+from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunObjects, RunSources
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.recording.files import read_document

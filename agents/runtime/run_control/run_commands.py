@@ -19,7 +19,8 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.run_lookup import end_of, events_so_far, find_run, first_event
-from fedbus.agents.runtime.run_control.run_setup import AnySources, StoredSources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import AnySources, StoredSources
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored

@@ -1,4 +1,4 @@
-"""Build the config of a run from its settings, and read and write them as run files.
+"""Build the config of a run from settings that have the structure of a run file.
 
 Options, the dashboard's form and Python arguments all become settings with the structure of a run file.
 ``resolve_settings`` adds the defaults of the model and the data. ``resolve_choices`` can put the settings of an earlier
@@ -7,8 +7,7 @@ run between the two.
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from pathlib import Path
@@ -18,35 +17,27 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import augmentation_for, default_augmentation
 from fedbus.agents.core.rounds.protected_settings import with_changed_protection
-from fedbus.agents.core.rounds.settings import check_settings, with_defaults
+from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, noun_for_examples
+from fedbus.agents.core.schemas.run_config import (
+    LabellingSpec,
+    RunConfig,
+    noun_for_examples,
+)
 from fedbus.agents.core.schemas.setting_list import (
     Settings,
     SourcesSpec,
     all_settings,
     describe_settings_error,
-    file_names,
     settings_in,
     tables_merged,
 )
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.runtime.bundled_files import artifacts_folder, is_sample
-from fedbus.agents.runtime.run_control.run_setup import AnySources, RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_sources import AnySources, RunObjects, RunSources
 from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.data.encodings import parse_toml, read_text
-
-_HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
-# To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:
-# [sources]
-# artifacts = "DIR"
-# data = "DIR"
-# held_out = "DIR"
-# partition = {partition}
-
-"""
-
 
 _TABLES = {"training": "epochs", "labelling": "provider", "sources": "data"}
 """Settings that are always tables, each with one of its settings."""
@@ -225,29 +216,11 @@ def config_names(settings: Settings, table: str = "") -> dict[str, Any]:
     return result
 
 
-def as_toml(started: RunStarted) -> str:
-    """Return a run file that starts the same run again on the same bus."""
-    return _HEAD.format(
-        run=started.run, partition=json.dumps(started.partition or RunSources.partition)
-    ) + settings_toml(started.config, objects_of(started).model_copy(update={"forked_from": started.forked_from}))
-
-
 def objects_of(started: RunStarted) -> RunObjects:
     """Return the names of a run's data and model in the object store."""
     return RunObjects(
         dataset=started.dataset.name, artifacts=started.artifacts.name, base_model=started.base_model.name
     )
-
-
-def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = None) -> str:
-    """Return a run file with these settings. Without ``sources`` the run uses the bundled sample and model."""
-    content = file_names(config.model_dump(mode="json"))
-    if isinstance(sources, RunObjects):
-        content["objects"] = sources.model_dump()
-    elif sources is not None and sources != RunSources():
-        folders = {"artifacts": str(sources.artifacts), "data": str(sources.users)}
-        content["sources"] = {**folders, "partition": sources.partition}
-    return "\n".join(_lines(content)) + "\n"
 
 
 def sources_in(content: Settings, folder: Path) -> RunSources:
@@ -285,19 +258,6 @@ def _similar(name: str, table: str, known: Sequence[str]) -> str:
         name = next(iter(get_close_matches(name, keys, n=1)), "")
     key = keys.get(name, "")
     return f"{key} outside of [{table}]" if table and key else key
-
-
-def _lines(content: Settings, table: str = "") -> Iterator[str]:
-    # TOML has no null. A missing setting means the same.
-    plain = {name: value for name, value in content.items() if not isinstance(value, Mapping) and value is not None}
-    if table and plain:
-        yield f"\n[{table}]"
-    for name, value in plain.items():
-        # JSON strings, numbers, booleans and lists are valid TOML.
-        yield f"{name} = {json.dumps(value, ensure_ascii=True)}"
-    for name, value in content.items():
-        if isinstance(value, Mapping):
-            yield from _lines(value, f"{table}.{name}" if table else name)
 
 
 def _model_defaults(manifest: ArtifactManifest, training: Settings) -> dict[str, Any]:
@@ -338,3 +298,27 @@ def _describe_defaults(manifest: ArtifactManifest, defaults: Settings) -> str:
     training = " ".join(settings[name] for name in chosen)
     options = ", ".join(f"`{all_settings()[f'training.{name}'].key}`" for name in chosen)
     return f"{reason}, so clients train {training} ({options})"
+
+
+def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
+    """Return the config with the defaults that depend on its data, task type and selection of examples.
+
+    Runs that do not train on misclassified images use plain batches without augmented copies.
+
+    Args:
+        sample: whether all users have the bundled sample. Labelling errors are simulated by default only there.
+
+    Raises:
+        SettingsConflictError: the config sets a number of augmented copies, but the run does not use any.
+    """
+    if not sample and "error_rate" not in config.labelling.model_fields_set:
+        config = config.model_copy(update={"labelling": config.labelling.model_copy(update={"error_rate": 0.0})})
+    training, steps = config.training, config.steps
+    if steps.batch_size is None:
+        return config
+    if training.augmentations and "augmentations" in training.model_fields_set:
+        raise SettingsConflictError(
+            "only misclassified images get augmented copies",
+            hint="omit the augmentations, or train on misclassified images (`training.train_on=misclassified`)",
+        )
+    return config.model_copy(update={"training": training.model_copy(update=steps._asdict())})

@@ -7,11 +7,14 @@ import contextlib
 from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.protection_notices import Notice, check_protected_start, protection_notices
-from fedbus.agents.core.rounds.running_statistics import statistics_warnings
+from fedbus.agents.core.rounds.run_protection import protection_of
+from fedbus.agents.core.rounds.running_statistics import batch_norms_of
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_notices import DataNotice, data_notices, stored_data_notices
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
-from fedbus.agents.runtime.run_control.run_setup import AnySources, DataForModel, RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects
@@ -65,3 +68,18 @@ async def _stored_facts(objects: Objects, names: RunObjects) -> tuple[int, RunDa
         return model.size // 4, RunDataset.model_validate_json(await objects.get(dataset))
     except ValidationError:
         return None
+
+
+def statistics_warnings(config: RunConfig, manifest: ArtifactManifest) -> list[str]:
+    """Return a sentence if the run's settings cannot give the model's batch norms the right statistics."""
+    strategy = built_in().get(config.strategy)
+    if config.clip_norm is not None:
+        why = protection_of(config).why_statistics_are_clipped
+    elif config.encoding.startswith("topk"):
+        why = f"`training.encoding={config.encoding}` sends only some of them, in place of weights"
+    elif config.asynchronous is not None and strategy and strategy.AVERAGES_STATISTICS:
+        why = f"`strategy={config.strategy}` mixes those of models of different ages"
+    else:
+        return []
+    text = f"The batch norms will have inexact running statistics: {why}. A model with GroupNorm needs none."
+    return [text] if batch_norms_of(manifest) else []

@@ -25,7 +25,8 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
-from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.model_export import (
     INFERENCE,

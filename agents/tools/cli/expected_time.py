@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.views.pace import about
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.artifacts.manifest import VIT_PREFIX, artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, load_dataset

@@ -126,7 +126,7 @@ def run_show(
     (summary,) = asyncio.run(_summaries(run))
     if toml:
         # Import it here, because it takes long and the other commands do not need it.
-        from fedbus.agents.runtime.run_control.run_file import as_toml
+        from fedbus.agents.runtime.run_control.run_toml import as_toml
 
         typer.echo(as_toml(summary.started), nl=False)
         return

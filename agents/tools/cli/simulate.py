@@ -19,7 +19,7 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.model_export import (
     ExportFormat,

@@ -18,7 +18,7 @@ from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE
 from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
 from fedbus.agents.runtime.run_control.data_defaults import UserExamples
 from fedbus.agents.runtime.run_control.data_notices import describe_unused
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.agents.tools.cli.command_groups import spelled

@@ -30,15 +30,10 @@ from fedbus.agents.core.schemas.setting_list import (
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, UserExamples, manifest_in, partition_for
 from fedbus.agents.runtime.run_control.data_notices import unused_in
-from fedbus.agents.runtime.run_control.run_file import (
-    PreparedRun,
-    RunFileError,
-    objects_of,
-    resolve_choices,
-    settings_toml,
-)
+from fedbus.agents.runtime.run_control.run_file import PreparedRun, RunFileError, objects_of, resolve_choices
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
-from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_toml import settings_toml
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.recommended import Recommendation, recommended_settings
 from fedbus.agents.tools.starting.request import (

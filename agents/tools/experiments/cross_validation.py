@@ -15,7 +15,7 @@ import numpy as np
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.agents.tools.analysis.text_tables import TextTable
 from fedbus.agents.tools.experiments.central import central_run

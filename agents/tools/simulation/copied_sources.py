@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.run_setup import DataForModel, RunObjects
+from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunObjects
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus

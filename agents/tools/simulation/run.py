@@ -41,7 +41,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
 from fedbus.agents.runtime.driver import Driver, without_waiting
-from fedbus.agents.runtime.run_control.run_setup import user_name
+from fedbus.agents.runtime.run_control.run_sources import user_name
 from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals
 from fedbus.agents.tools.simulation.helpers import SimulatedHelpers
 from fedbus.agents.tools.simulation.learner import RoundInputs, Vector

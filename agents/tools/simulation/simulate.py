@@ -24,14 +24,8 @@ from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.run_commands import begin_run
-from fedbus.agents.runtime.run_control.run_setup import (
-    AnySources,
-    RunSources,
-    StoredSources,
-    publish_start,
-    put_artifacts,
-    user_name,
-)
+from fedbus.agents.runtime.run_control.run_setup import publish_start, put_artifacts
+from fedbus.agents.runtime.run_control.run_sources import AnySources, RunSources, StoredSources, user_name
 from fedbus.agents.tools.simulation.arrivals import Arrivals, InOrder, VirtualTime
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings

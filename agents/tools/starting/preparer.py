@@ -42,7 +42,7 @@ from fedbus.agents.runtime.run_control.run_file import (
     resolve_settings,
     sources_in,
 )
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.starting.raw_sources import is_raw, label_held_out, prepare_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest

@@ -2,7 +2,7 @@
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { fromBase64Url } from '../schemas/bytes';
 import { MAX_CLIP_NORM, MIN_CLIP_NORM } from '../schemas/generated/constants';
-import type { SignedStatement, Statement, Task, TaskSpec } from '../schemas/generated/protocol';
+import type { SignedStatement, Statement, Task, TaskProtection, TaskSpec } from '../schemas/generated/protocol';
 import { readStatement, termsOf } from './offer';
 import { RefusalError, type Terms } from './policy';
 
@@ -20,9 +20,12 @@ export function verified({ key, statement, signature }: SignedStatement): Statem
 /** Return the terms that all helpers have signed for a run. Throws RefusalError if they have not. */
 export const verifiedTerms = (run: string, signed: readonly SignedStatement[]): Terms => termsOf(run, signed, verified);
 
-/** Return the terms of a task whose spec has `protection`. Throws RefusalError if the task does not fit them. */
-export function termsOfTask(task: Pick<Task, 'run' | 'round'>, spec: TaskSpec): Terms {
-  const { config, clip_norm, helpers } = spec.protection!;
+/** Return the terms of a protected task. Throws RefusalError if the task does not fit them. */
+export function termsOfTask(
+  task: Pick<Task, 'run' | 'round'>,
+  spec: TaskSpec,
+  { config, clip_norm, helpers }: TaskProtection,
+): Terms {
   const terms = verifiedTerms(task.run, helpers);
   if (terms.config !== config) throw new RefusalError("the helpers' statements are for another run");
   if (spec.run !== task.run || spec.round !== task.round) {

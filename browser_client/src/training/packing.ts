@@ -1,6 +1,6 @@
 /** Turns the result of a task into what leaves the device: a plain update or a masked one. */
 import type { Terms } from '../privacy/policy';
-import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
+import type { Task, TaskProtection, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import { encodeUpdate, withState } from './encoding';
 import { withoutExampleData } from './own_examples';
 import type { TaskResult } from './task';
@@ -20,7 +20,7 @@ export interface Packing {
 
 /** Choose the packing of a task. Throws RefusalError if the helpers' statements are wrong or do not fit the task. */
 export const packingOf = async (task: Task, spec: TaskSpec): Promise<Packing> =>
-  spec.protection === null ? plain(task, spec) : masked(task, spec, spec.protection.clip_norm);
+  spec.protection === null ? plain(task, spec) : masked(task, spec, spec.protection);
 
 const plain = (task: Task, { encoding }: TaskSpec): Packing => ({
   terms: null,
@@ -30,9 +30,9 @@ const plain = (task: Task, { encoding }: TaskSpec): Packing => ({
   }),
 });
 
-async function masked(task: Task, spec: TaskSpec, clipNorm: number): Promise<Packing> {
+async function masked(task: Task, spec: TaskSpec, protection: TaskProtection): Promise<Packing> {
   // Only protected runs load the libraries for signatures and seals.
-  const terms = (await import('../privacy/statements')).termsOfTask(task, spec);
+  const terms = (await import('../privacy/statements')).termsOfTask(task, spec, protection);
   const { maskUpdate } = await import('../privacy/masked_upload');
-  return { terms, pack: (result) => maskUpdate(result, clipNorm, task, terms.helpers) };
+  return { terms, pack: (result) => maskUpdate(result, protection.clip_norm, task, terms.helpers) };
 }

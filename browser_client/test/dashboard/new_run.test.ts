@@ -9,9 +9,9 @@ test('a draft has no effect on fields that the form no longer has', () => {
 });
 
 test('the problem of an upload is not shown for other data', async () => {
-  const order = (path: string): Promise<unknown> =>
+  const post = (path: string): Promise<unknown> =>
     path === 'data' ? Promise.resolve({ id: 'a' }) : Promise.reject(new GatewayError('full', 'The disk is full.'));
-  const upload = new DataUpload({ order, upload: order } as unknown as GatewayApi, () => undefined);
+  const upload = new DataUpload({ post, upload: post } as unknown as GatewayApi, () => undefined);
   await upload.start({ name: 'a.csv', files: [{ path: 'a.csv', file: new Blob(['a']) }], hidden: 0 }, () => undefined);
   expect([upload.problemOf('a'), upload.problemOf('b'), upload.problemOf('')]).toEqual(['The disk is full.', '', '']);
 });

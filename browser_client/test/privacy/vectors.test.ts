@@ -115,6 +115,6 @@ describe('tasks', () => {
   test.each([0.000_999, 65_537, -1])('the largest norm %d is refused', (clip_norm) => {
     const { task, spec: text } = cases.tasks.find(({ name }) => name === 'a protected run without demands')!;
     const spec = parseJson(text, TaskSpec, 'spec');
-    expect(() => termsOfTask(task, { ...spec, protection: { ...spec.protection!, clip_norm } })).toThrow('norm');
+    expect(() => termsOfTask(task, spec, { ...spec.protection!, clip_norm })).toThrow('norm');
   });
 });

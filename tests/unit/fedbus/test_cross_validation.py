@@ -6,7 +6,7 @@ import pytest
 import fedbus
 from fedbus.agents.runtime.run_control.data_defaults import users_in
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.experiments.cross_validation import plan_folds
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PartitionError

@@ -4,7 +4,7 @@
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { type DataProblem, type DataSummary, NOT_WANTED, SMALL } from '../../schemas/generated/uploads';
+import { type DataProblem, type DataSummary, NOT_WANTED, SMALL_MODEL } from '../../schemas/generated/uploads';
 import { Card, ExternalText } from '../parts/elements';
 import { Table } from '../parts/tables';
 import type { Options } from './upload';
@@ -41,7 +41,7 @@ const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   classes_from: Object.fromEntries(LEVELS),
   split: { 'by-user': 'whole users', 'within-users': 'examples of every user' },
   model: {
-    [SMALL]: 'a small model',
+    [SMALL_MODEL]: 'a small model',
     'timm/mobilenetv3_small_100.lamb_in1k': 'MobileNet, for few photos',
     'google/vit-base-patch16-224': 'ViT-base',
   },

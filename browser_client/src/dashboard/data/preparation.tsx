@@ -4,7 +4,7 @@
  */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { DataSummary, SMALL } from '../../schemas/generated/uploads';
+import { DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
 import { messageOf } from '../../training/engine';
 import { isLost, useModel } from '../context';
 import { capital, counted, quantity } from '../format';
@@ -95,7 +95,7 @@ function ModelCard(props: {
   const { model, problem, phase } = state;
   if (model !== null) {
     const size = quantity(model.parameters, 'parameters');
-    const isPretrained = photos !== null && photos.model !== SMALL;
+    const isPretrained = photos !== null && photos.model !== SMALL_MODEL;
     const reason = model.reason || 'fedbus includes this model for images of these classes';
     return (
       <Card title="Model" id="suggested-model">

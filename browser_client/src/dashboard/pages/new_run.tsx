@@ -197,7 +197,10 @@ function Form(props: {
               </label>
               <small id="about-recommended">
                 {recommended
-                  .map(({ path, value, benefit }) => `${fields.find(({ name }) => name === path)?.label ?? path} “${value}” ${benefit}.`)
+                  .map(
+                    ({ path, value, benefit }) =>
+                      `${fields.find(({ name }) => name === path)?.label ?? path} “${value}” ${benefit}.`,
+                  )
                   .join(' ')}
               </small>
             </div>

@@ -4,7 +4,7 @@ import { type Checked, flag, integer, list, listOr, literal, named, optional, pa
   withDefault } from '../checks';
 
 /** Name of the small model that the gateway builds for photos. */
-export const SMALL = 'small';
+export const SMALL_MODEL = 'small';
 /** The reason for a column that the option `without` names. */
 export const NOT_WANTED = 'not wanted';
 
@@ -17,7 +17,7 @@ export const UploadEntry = record({
 });
 export type UploadEntry = Checked<typeof UploadEntry>;
 
-/** Why a preparation or the model failed. Python calls it `Problem`. */
+/** Why a preparation or the model failed. Python calls it `JobProblem`. */
 export const DataProblem = record({
   code: text(),
   message: text(),

@@ -17,7 +17,7 @@ from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_commands import RunNameTakenError, begin_run, cancel_run
-from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects

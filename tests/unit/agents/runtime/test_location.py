@@ -10,7 +10,8 @@ from pydantic import TypeAdapter, ValidationError
 from fedbus.agents.core.schemas.run_dataset import SiteName
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.location import SITE_FILE, TRUTH_FILE, Location, SiteUnknownError, read_site
-from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, RunSources, read_sources
+from fedbus.agents.runtime.run_control.run_setup import DataMismatchError
+from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.bus.broker.leaf import HubAddressError, hub_url, hub_urls
 from fedbus.bus.client import Bus

@@ -9,9 +9,10 @@ import pytest
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.rounds.plan import PlanRound, task_spec
-from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings, with_defaults
+from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, Steps, TrainingSpec
+from fedbus.agents.runtime.run_control.run_file import with_defaults
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from tests.builders import BASE_REF, RUN, run_started
 

@@ -8,7 +8,8 @@ from datetime import UTC, datetime
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.bundled_objects import bundled_objects
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects

@@ -10,7 +10,7 @@ import pytest
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema
-from fedbus.agents.runtime.run_control.run_setup import RunSources, read_sources
+from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.data.dataset import ImageEntry, load_dataset
 from fedbus.data.examples import Examples, write_examples

@@ -19,7 +19,8 @@ from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_file import objects_of, resolve_settings
-from fedbus.agents.runtime.run_control.run_setup import RunSources, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.main import app

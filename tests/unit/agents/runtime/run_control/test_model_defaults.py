@@ -12,7 +12,7 @@ import pytest
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.dashboard.settings_form import as_command, fields, read_form
 from tests.run_options import config_of_options
 

@@ -23,14 +23,10 @@ from fedbus.agents.core.rounds.protection_notices import (
 )
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.runtime.run_control.run_file import (
-    PreparedRun,
-    RunFileError,
-    merge_settings,
-    resolve_settings,
-    settings_toml,
-)
-from fedbus.agents.runtime.run_control.run_setup import RunObjects, RunSources, start_run
+from fedbus.agents.runtime.run_control.run_file import PreparedRun, RunFileError, merge_settings, resolve_settings
+from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_toml import settings_toml
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.dashboard.settings_form import as_command, read_form

@@ -11,7 +11,8 @@ from transformers import ResNetConfig, ResNetForImageClassification
 from typer.testing import CliRunner
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_setup import RunSources, check_fit, read_sources
+from fedbus.agents.runtime.run_control.run_setup import check_fit
+from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
 from fedbus.agents.tools.cli import main
 from fedbus.agents.tools.cli.artifacts import app
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError

@@ -20,7 +20,7 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.run_control.run_file import as_toml
+from fedbus.agents.runtime.run_control.run_toml import as_toml
 from fedbus.agents.runtime.settings import variable
 from fedbus.agents.tools.cli.main import app, main
 from fedbus.agents.tools.cli.options import given_settings

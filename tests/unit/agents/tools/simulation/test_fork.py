@@ -13,8 +13,9 @@ from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.from_run import fork_of, put_fork_sources, successor_of
-from fedbus.agents.runtime.run_control.run_file import RunFileError, as_toml, merge_settings, resolve_settings
+from fedbus.agents.runtime.run_control.run_file import RunFileError, merge_settings, resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_toml import as_toml
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
@@ -111,7 +112,7 @@ def test_the_settings_file_of_a_fork_starts_the_same_run_again(run: SimulatedBus
     fork = forked(run, 2, tmp_path)
     file = tmp_path / "run.toml"
     file.write_text(as_toml(fork.started))
-    from fedbus.agents.runtime.run_control.run_setup import RunObjects
+    from fedbus.agents.runtime.run_control.run_sources import RunObjects
 
     again = run_in_file(file)
     assert isinstance(again.sources, RunObjects)

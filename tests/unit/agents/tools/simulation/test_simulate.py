@@ -24,7 +24,7 @@ from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, QuorumSpec, RunConfig, StragglerSpec
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.run_setup import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.tables import round_rows
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError, UserTask

@@ -1,0 +1,110 @@
+"""Hash the source code of a strategy, so that an experiment notices when it has changed."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import functools
+import hashlib
+import inspect
+import sys
+from collections.abc import Iterator
+from importlib.util import resolve_name
+from pathlib import Path
+from types import ModuleType
+
+import fedbus.agents.core.strategies as package
+from fedbus.agents.core.strategies.registry import AnyStrategy
+
+_INSTALLED = {"site-packages", "dist-packages"}
+"""Folders of installed packages. Their modules count only for strategies of the same package."""
+_NOT_OWN = {"fedbus", *sys.stdlib_module_names}
+_IMPORTED: dict[str, tuple[object, str]] = {}
+"""For each imported module of the user, the ``__spec__`` that it was loaded with, and the SHA-256 of its source."""
+
+
+def source_digests(strategy: type[AnyStrategy]) -> dict[str, str]:
+    """Return the SHA-256 of the source of each module that has code of the strategy.
+
+    These are the module of the class, those of fedbus's strategies that it uses, and the user's own modules that it
+    imports. In a notebook, the source of the class takes the place of its module.
+    """
+    modules: dict[str, ModuleType | None] = {}
+    waiting = [strategy.__module__]
+    while waiting:
+        if (name := waiting.pop()) not in modules:
+            modules[name] = module = sys.modules.get(name)
+            waiting += [*_used_by(module), *_own_imports(module)]
+    return {name: _digest_of_module(name, module, strategy) for name, module in sorted(modules.items())}
+
+
+def _digest_of_module(name: str, module: ModuleType | None, strategy: type[AnyStrategy]) -> str:
+    if _is_built_in(name):
+        return _digest_of_built_in(name)
+    if module is None or name == strategy.__module__:
+        # fedbus loads this module again after a change, but none that it imports.
+        return sha256_of_text(_source(module) or _source(strategy))
+    if name not in _IMPORTED or _IMPORTED[name][0] is not module.__spec__:
+        _IMPORTED[name] = module.__spec__, sha256_of_text(_source(module))
+    return _IMPORTED[name][1]
+
+
+def _used_by(module: ModuleType | None) -> set[str]:
+    """Return the names of fedbus's strategy modules from which a module has imported something."""
+    values = vars(module).values() if module else ()
+    names = {value.__name__ if inspect.ismodule(value) else getattr(value, "__module__", None) for value in values}
+    return {name for name in names if isinstance(name, str) and _is_built_in(name)}
+
+
+def _own_imports(module: ModuleType | None) -> Iterator[str]:
+    """Yield the modules that one of the user's modules imports from the same folder or package."""
+    if module is None or _is_built_in(module.__name__) or not getattr(module, "__file__", None):
+        return
+    parent, top = module.__package__ or "", module.__name__.partition(".")[0]
+    root = Path(str(module.__file__)).parents[len(parent.split(".")) if parent else 0]
+    for name in _imports_in(_source(module), parent):
+        file, first = getattr(sys.modules.get(name), "__file__", None), name.partition(".")[0]
+        if file is None or first in _NOT_OWN:
+            continue
+        if first == top or (Path(file).is_relative_to(root) and not _INSTALLED & {*Path(file).parts}):
+            yield name
+
+
+@functools.lru_cache(maxsize=256)
+def _imports_in(source: str, parent: str) -> frozenset[str]:
+    """Return the names of all modules that a source in the package ``parent`` may import."""
+    names = set[str]()
+    # The file of a module can have become invalid since it was loaded.
+    with contextlib.suppress(SyntaxError):
+        for node in ast.walk(ast.parse(source)):
+            if isinstance(node, ast.Import):
+                names |= {alias.name for alias in node.names}
+            elif isinstance(node, ast.ImportFrom):
+                # A module that also runs as a script may try a relative import, which then fails.
+                with contextlib.suppress(ImportError):
+                    name = resolve_name("." * node.level + (node.module or ""), parent)
+                    names |= {name, *(f"{name}.{alias.name}" for alias in node.names)}
+    return frozenset(names)
+
+
+def _is_built_in(name: str) -> bool:
+    return name.startswith(f"{package.__name__}.")
+
+
+@functools.cache
+def _digest_of_built_in(name: str) -> str:
+    """Return the digest of a module of fedbus. A process loads it once, so later changes have no effect on it."""
+    return sha256_of_text(_source(sys.modules[name]))
+
+
+def sha256_of_text(source: str) -> str:
+    """Return the SHA-256 of a text, in hexadecimal."""
+    return hashlib.sha256(source.encode()).hexdigest()
+
+
+def _source(part: object) -> str:
+    """Return the source of a module or class, or an empty text if it has no source."""
+    try:
+        return "" if part is None else inspect.getsource(part)  # type: ignore[arg-type]
+    except (OSError, TypeError):
+        return ""
