@@ -142,6 +142,7 @@ class _Collector:
         self.limit = min(MAX_BYTES, max(HARMLESS_BYTES, MAX_RATIO * path.stat().st_size))
         self._path = path
         self._bytes = self._count = 0
+        self._first_with: dict[str, str] = {}
 
     def check(self, size: int) -> None:
         """Raise TableError if the file may not unpack to so many bytes."""
@@ -167,7 +168,12 @@ class _Collector:
                 key = key.decode("latin-1") if isinstance(key, bytes) else key
                 self.add(f"{name}/{key}" if name else str(key), inner)
         elif fields := (array := self._array(value)).dtype.names:
-            self.add("", {field: array[field] for field in fields})
+            # A field keeps its plain name, unless several structured arrays have it, such as "train" and "test".
+            for field in fields:
+                first = self._first_with.setdefault(field, name)
+                if first != name and field in self.arrays:
+                    self.arrays[f"{first}/{field}"] = self.arrays.pop(field)
+                self.add(field if first == name else f"{name}/{field}", array[field])
         elif array.ndim:
             check_shape(self._path, name or "x", array.shape)
             self.arrays[name or "x"] = array
