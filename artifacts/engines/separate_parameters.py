@@ -1,6 +1,9 @@
 """Let a training step take and return each trained tensor by itself, instead of one vector with all of them.
 
 This saves several passes over all parameters, which can take as long as the arithmetic of a small model.
+
+The given graph takes the vector ``PARAMETERS``, and for a proximal term their initial values as ``ANCHOR``. It
+concatenates the tensors' gradients into a vector of the same length, so that node tells the size of each tensor.
 """
 
 from __future__ import annotations

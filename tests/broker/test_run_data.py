@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, put_sources
 from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
-from fedbus.agents.tools.cli.data import app
+from fedbus.agents.tools.cli.main import app
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.dataset import load_dataset
@@ -39,7 +39,7 @@ def model_of(kind: str, facts: dict[str, Any], folder: Path, **fields: object) -
 
 
 def prepare(*arguments: object) -> str:
-    result = CliRunner().invoke(app, ["prepare", *map(str, arguments)])
+    result = CliRunner().invoke(app, ["data", "prepare", *map(str, arguments)])
     return str(result.exception) if result.exit_code else ""
 
 

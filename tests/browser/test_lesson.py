@@ -97,7 +97,7 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
     browser: Browser, client_page: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     # Building the lesson's own model takes longer than this whole test.
-    monkeypatch.setattr(rounds, "artifacts_for", lambda *_: DEFAULT_ARTIFACTS)
+    monkeypatch.setattr(rounds, "ensure_lesson_artifacts", lambda *_: DEFAULT_ARTIFACTS)
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("FEDBUS_GATEWAY_STATIC_DIR", str(client_page))
     school = School(browser, SHAPES[:2], drawn)

@@ -18,9 +18,9 @@ import pytest_asyncio
 from playwright.async_api import Browser, Page, expect
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
-from fedbus.agents.gateway import downloads, run_photos
 from fedbus.agents.runtime.run_control.run_file import resolve_choices
 from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.tools.dashboard import downloads, run_photos
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.tokens import new_token
 from tests.browser.conftest import WAIT_MS

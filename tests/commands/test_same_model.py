@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 import httpx
 import pytest
+from playwright.async_api import expect
 
 import fedbus
 from fedbus.agents.tools.system.client_mix import ClientMix
@@ -16,6 +17,7 @@ from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.session import joined
 from tests.broker.gateway.test_data import prepared, upload
+from tests.browser.conftest import launched
 from tests.commands.conftest import Shell
 from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos
 
@@ -77,11 +79,16 @@ async def test_demo_dashboard_python_and_files_train_the_same_model(
             path = await upload(dashboard, archive.name, archive.read_bytes())
             entry = await prepared(dashboard, path, model="tiny/vit", labeller="model:tiny/teacher")
             assert entry["problem"] is None
-            form = (await dashboard.get(f"/runs/new?data={entry['id']}")).json()
-            assert {field["name"]: field["value"] for field in form["fields"]}["strategy"] == "fedavg"
-            settings = {"rounds": "2"} | {each["path"]: each["value"] for each in form["recommended"]}
-            answer = await dashboard.post("/runs", json={"name": "form", "data": entry["id"], "settings": settings})
-            assert answer.is_success, answer.text
+        async with launched("--disable-gpu") as browser:
+            page = await browser.new_page()
+            await page.goto(bus.dashboard.replace("#/?", f"#/new?data={entry['id']}&"))
+            await page.get_by_text("More settings").click()
+            await expect(page.get_by_label("Strategy", exact=True)).to_have_value("fedavg")
+            await page.get_by_label("Train as fedbus demo does").check()
+            await page.get_by_label("Rounds", exact=True).fill("2")
+            await page.get_by_label("Name", exact=True).fill("form")
+            await page.get_by_role("button", name="Start the run").click()
+            await expect(page.locator("h1")).to_have_text("form", timeout=60_000)
         run = await bus.get_run("form")
         await run.wait()
 

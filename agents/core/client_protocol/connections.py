@@ -85,7 +85,7 @@ class ClientSession:
         """Return whether the client has refused the run, or has a token for another one."""
         return run in self.refused_runs or (self.grant is not None and not self.grant.opens(run))
 
-    def wants_object(self, ref: Ref) -> bool:
+    def claim_push(self, ref: Ref) -> bool:
         """Return whether to push this object to the client now, and remember it as pushed if so."""
         if not self.takes_objects or ref.size > MAX_GIVEN_BYTES or ref.sha256 in self.pushed:
             return False

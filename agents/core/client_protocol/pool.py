@@ -398,7 +398,7 @@ class TaskPool:
         self._deliveries[lease.key] = delivery
         self.granted += 1
         for ref in self._runs.needed(task):
-            if connection.wants_object(ref):
+            if connection.claim_push(ref):
                 self._effects.add(PushObject(connection, ref))
         self._effects.send(connection, Assignment(lease=lease.id, task=task))
 

@@ -3,7 +3,9 @@
 1. ``begin`` finds the lease and checks the size. It may wait until the gateway has read the round's plan.
 2. If the first frame does not contain the bytes, ``Uploads`` receives them in chunks, and ``complete`` follows.
 3. The gateway *commits* the update: it checks the bytes, stores them and publishes ``update.submitted``.
-4. ``finish_commit`` accepts the update. At any step it may be rejected instead, which ends in ``rejected``.
+4. ``finish_commit`` accepts the update. At any step it may be rejected instead, which ends in ``finish_rejection``.
+
+A lease also ends without an update if its client reports that it has failed, or declines the task (``task_failed``).
 
 This module does no I/O itself. It queues *effects*, such as ``CommitUpdate``, which the gateway performs.
 """
@@ -195,7 +197,7 @@ class Updates:
     # Rejections
 
     def _reject(self, lease: Lease, error: UpdateRefusedError) -> None:
-        """Reject the lease's update. The lease ends when the gateway calls ``rejected``."""
+        """Reject the lease's update. The lease ends when the gateway calls ``finish_rejection``."""
         lease.committing = True
         self._publish_rejection(lease, error, None)
 

@@ -1,5 +1,8 @@
 """A client's task: predict all examples, train on the selected ones, and return the delta of the parameters.
 
+A task that trains on misclassified images also *repeats* those that were predicted right, so that the model keeps
+them. They are not ``counted`` as trained. With fast corrections, an engine's ``train_summed`` takes many in one step.
+
 The browser client implements the same steps, so that all engines train on the same batches in the same order.
 Simulations train the tasks of many users at once (``run_tasks``), with the same results except for rounding.
 """

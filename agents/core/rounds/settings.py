@@ -260,7 +260,7 @@ def _check_head(strategy: Whitened, manifest: ArtifactManifest) -> None:
     if strategy.model_copy(update={"classes": classes}).fits(shapes):
         raise SettingsConflictError(
             f"the strategy {strategy.NAME} is set to {strategy.classes} classes, and {manifest.name} has {classes}",
-            hint=f"pass classes={classes} in `strategy_settings`",
+            hint=f"pass `strategy_settings.classes={classes}`",
         )
     raise SettingsConflictError(
         f"the strategy {strategy.NAME} needs a model that trains only a linear head, with no more inputs than "

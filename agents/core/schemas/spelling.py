@@ -29,6 +29,8 @@ def _respelled(text: str, name_of: Callable[[Setting], str]) -> str:
 
     def spell(mention: re.Match[str]) -> str:
         key, value = mention.groups()
+        if key.startswith("strategy_settings."):
+            key, _, value = mention[0].strip("`").partition(".")
         if key not in settings or not (name := name_of(settings[key])):
             return mention[0]
         return name if value is None or settings[key].value_type is bool else f"{name} {value}"

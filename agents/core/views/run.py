@@ -1,5 +1,8 @@
 """The view of one run, built from its events and from live progress messages.
 
+The held-out examples have two *halves*: one selects the best round, and the other reports its score without that bias.
+A *merit* is a score whose sign makes more better. ``RunPhase`` supplies the status, and ``has``: what the run has.
+
 This module reads no clock. ``browser_client/src/runs/run_view.ts`` implements the same view for the dashboard, and
 ``tests/vectors/run_views.json`` has the expected results for both.
 """

@@ -11,9 +11,9 @@ import textwrap
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from rich.text import Text
+from rich.console import RenderableType
 
-from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.console import console, one_line
 
 MAX_LINES = 60
 """Lines of a command's ``--help`` in a terminal with 80 columns. Typer adds an empty one."""
@@ -75,20 +75,20 @@ def first_sentence(text: str) -> str:
     return re.split(r"(?<=\.)\s", " ".join(text.split()), maxsplit=1)[0]
 
 
-def _lines(command: Any, context: Any, sections: Mapping[str, Iterable[Row]], last_line: str) -> list[Text]:
+def _lines(command: Any, context: Any, sections: Mapping[str, Iterable[Row]], last_line: str) -> list[RenderableType]:
     usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
-    lines = [Text.assemble(("Usage:", "bold"), f" {usage}")]
+    lines: list[RenderableType] = [one_line(("Usage:", "bold"), f" {usage}")]
     for paragraph in inspect.cleandoc(command.help or "").split("\n\n"):
-        lines += map(Text, ["", *_wrapped(paragraph)])
+        lines += ["", *_wrapped(paragraph)]
     for heading, section in sections.items():
         rows = list(section)
         indent = min(max(len(name) for name, _ in rows), _NAME_COLUMNS) + 4
-        lines += [Text(), Text(f"{heading}:", "bold")]
+        lines += ["", one_line((f"{heading}:", "bold"))]
         for name, text in rows:
             first, *rest = ([""] if len(name) > _NAME_COLUMNS else []) + _wrapped(text, indent) or [""]
-            lines.append(Text.assemble("  ", (name, "cyan"), first[len(name) + 2 :]))
-            lines += map(Text, rest)
-    return [*lines, *map(Text, ["", *_wrapped(last_line)] if last_line else [])]
+            lines.append(one_line("  ", (name, "cyan"), first[len(name) + 2 :]))
+            lines += rest
+    return [*lines, "", *_wrapped(last_line)] if last_line else lines
 
 
 def _wrapped(text: str, indent: int = 0) -> list[str]:

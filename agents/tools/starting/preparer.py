@@ -219,7 +219,9 @@ def check_sources(request: RunRequest) -> None:
     if request.source("model") is None:
         return
     if request.source("artifacts"):
-        raise WrongUsageError("`sources.model` builds a model, and `sources.artifacts` names one; leave out one")
+        raise WrongUsageError(
+            "`sources.model` builds a model, and `sources.artifacts` names one; leave out one of them"
+        )
     if (data := request.source("data")) is not None and not data.exists():
         raise PreparationError(f"{data} does not exist", hint="name a folder of photos")
     if not is_raw(data):

@@ -1,4 +1,7 @@
-"""Extract the windows that a kernel covers, with operators that all backends of onnxruntime have."""
+"""Extract the windows that a kernel covers (im2col), with operators that all backends of onnxruntime have.
+
+The gradients of convolutions and of pooling are computed from these windows.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ def extract_windows(
     """Return the values under a kernel at each of its positions.
 
     For images [a, ..., b], the result is [a, values of the kernel, positions, b]. `positions` contains the number of
-    positions along each axis between a and b.
+    positions along each axis between a and b. The axes a and b, such as batch and channels, stay as they are.
     """
     ends = [(count - 1) * step + gap * (size - 1) + 1
             for count, step, gap, size in zip(positions, stride, dilation, kernel, strict=True)]  # fmt: skip

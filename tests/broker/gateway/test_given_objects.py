@@ -79,14 +79,14 @@ def _ref(number: int, size: int = 1) -> Ref:
 
 def test_pushed_objects_have_a_maximum_size_and_a_limited_number_is_remembered() -> None:
     connection = _connection(objects=True)
-    assert connection.wants_object(_ref(1, MAX_GIVEN_BYTES))
-    assert not connection.wants_object(_ref(1, MAX_GIVEN_BYTES))
-    assert not connection.wants_object(_ref(2, MAX_GIVEN_BYTES + 1))
-    assert not _connection().wants_object(_ref(3))
+    assert connection.claim_push(_ref(1, MAX_GIVEN_BYTES))
+    assert not connection.claim_push(_ref(1, MAX_GIVEN_BYTES))
+    assert not connection.claim_push(_ref(2, MAX_GIVEN_BYTES + 1))
+    assert not _connection().claim_push(_ref(3))
     for number in range(10, 10 + PUSHED_REMEMBERED):
-        assert connection.wants_object(_ref(number))
+        assert connection.claim_push(_ref(number))
     assert len(connection.pushed) == PUSHED_REMEMBERED
-    assert connection.wants_object(_ref(1))
+    assert connection.claim_push(_ref(1))
 
 
 def test_objects_and_messages_keep_their_order() -> None:

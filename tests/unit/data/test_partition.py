@@ -78,7 +78,7 @@ def test_users_have_the_requested_number_of_examples_without_overlap(
 def test_a_dataset_that_is_too_small_is_rejected_with_a_hint(scheme: str) -> None:
     with pytest.raises(PartitionError, match="need 2001") as caught:
         partition(SAMPLE, 3, 667, scheme, seed=0)
-    assert caught.value.hint == "--examples 666 or --users 2 fits"
+    assert caught.value.hint == "`examples_per_user=666` or `users=2` fits"
     assert partition(SAMPLE, 3, 666, scheme, seed=0)
     assert partition(SAMPLE, 2, 667, scheme, seed=0)
     with pytest.raises(PartitionError, match="at least one user"):
@@ -256,7 +256,7 @@ def test_by_folder_gives_each_user_the_first_images_of_a_folder_of_any_size() ->
     assert partition(dataset, 2, 1_000, "by-folder", seed=0) == [[0, 1, 2], [3]]
     with pytest.raises(PartitionError, match="the dataset has folders for 3 users, not 4") as caught:
         partition(dataset, 4, 3, "by-folder", seed=0)
-    assert caught.value.hint.startswith("--users 3 fits; ")
+    assert caught.value.hint.startswith("`users=3` fits; ")
 
 
 @pytest.mark.parametrize("scheme", ["dirichlet:0.3", "pathological:2"])

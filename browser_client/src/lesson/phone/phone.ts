@@ -1,4 +1,9 @@
-/** A phone with a seat in a lesson: its photos, what the model says to them, and what it tells the lesson. */
+/**
+ * A phone with a seat in a lesson: its photos, what the model says to them, and what it tells the lesson.
+ *
+ * In a lesson, the phones of a school class train one model on photos of a few *things*, which are its classes. The
+ * teacher can let some pupils cheat: a *quiet* saboteur trains on wrong labels, and a *loud* one also scales its update.
+ */
 import type { GatewayError } from '../../gateway/answers';
 import { sleep } from '../../objects/requests';
 import { MAX_PHOTOS, type OwnScore, type PhoneReport, type PhoneView } from '../../schemas/generated/lesson';

@@ -143,7 +143,7 @@ def test_earlier_cached_answers_count_only_if_all_classes_are_shared(
 async def test_an_interrupted_labelling_continues_where_it_stopped(
     model: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(model_provider, "_BATCH", 8)
+    monkeypatch.setattr(model_provider, "_BATCH_SIZE", 8)
     monkeypatch.setattr(model_provider, "available_cores", lambda: 1)
     folder, classified = dataset(tmp_path / "data", *CLASSES), list[int]()
     original = ImageClassifier.classify

@@ -36,15 +36,15 @@ def test_only_strategies_of_the_mean_are_allowed(strategy):
     if strategy in MEANS:
         check_settings(protected)
     else:
-        with pytest.raises(ProtectionConflictError, match=f"--strategy {strategy} .*(single updates|each user)"):
+        with pytest.raises(ProtectionConflictError, match=f"`strategy={strategy}` .*(single updates|each user)"):
             check_settings(protected)
 
 
 @pytest.mark.parametrize(
     ("settings", "reason"),
     [
-        ({"training.personal": ["head"]}, "--personal keeps each user's personal model"),
-        ({"training.ditto": 1}, "--ditto keeps each user's personal model"),
+        ({"training.personal": ["head"]}, "`training.personal` keeps each user's personal model"),
+        ({"training.ditto": 1}, "`training.ditto` keeps each user's personal model"),
         ({"clip_to_median": 1.5}, "nobody sees it"),
         ({"training.encoding": "int8"}, "a mask hides every bit"),
         ({"attack": "sign-flip"}, "replaces single updates"),
@@ -55,9 +55,9 @@ def test_only_strategies_of_the_mean_are_allowed(strategy):
         ({"protection": {"epsilon": 1, "noise": 0.5}}, "one round spends more"),
         ({"protection": {"epsilon": 1, "noise": 0}}, "one round spends more"),
         ({"protection.epsilon": 0.01, "rounds": 10_000}, "needs a noise above"),
-        ({"max_update_norm": 0.0009}, "--max-update-norm"),
-        ({"max_update_norm": 65_537}, "--max-update-norm"),
-        ({"max_update_norm": 2_000, "users": 100_000}, "--max-update-norm"),
+        ({"max_update_norm": 0.0009}, "`max_update_norm`"),
+        ({"max_update_norm": 65_537}, "`max_update_norm`"),
+        ({"max_update_norm": 2_000, "users": 100_000}, "`max_update_norm`"),
     ],
 )
 def test_what_cannot_work_is_refused_with_its_reason(settings, reason):

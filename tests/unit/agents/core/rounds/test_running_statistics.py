@@ -182,8 +182,8 @@ def test_stale_updates_count_with_the_statistics_that_their_clients_measured(fol
         ({"training": {"momentum": 0.9, "encoding": "int8"}, "strategy": "fedavgm", "clip_to_median": 1.5}, ""),
         ({"protection": {"force": True}}, "a protected run"),
         ({"max_update_norm": 1, "over_norm": "clip"}, "the norm"),
-        ({"training": {"encoding": "topk:0.1"}}, "--encoding topk:0.1"),
-        ({"strategy": "median", "asynchronous": {"buffer": 3}}, "--strategy median"),
+        ({"training": {"encoding": "topk:0.1"}}, "`training.encoding=topk:0.1`"),
+        ({"strategy": "median", "asynchronous": {"buffer": 3}}, "`strategy=median`"),
     ],
 )
 def test_a_run_says_at_its_start_if_statistics_cannot_be_right(

@@ -186,7 +186,7 @@ def test_a_percentage_is_refused_as_a_target_unless_it_is_a_loss():
     check_settings(small(stop_at=80, best_by="loss"))
     with pytest.raises(SettingsConflictError, match="accuracy is at most 1") as caught:
         check_settings(small(stop_at=80))
-    assert caught.value.hint == "for 80 %, write --stop-at 0.8"
+    assert caught.value.hint == "for 80 %, write `stop_at=0.8`"
 
 
 def frauds_at(*indices, examples=20):

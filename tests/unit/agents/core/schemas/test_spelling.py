@@ -19,6 +19,7 @@ def test_only_known_keys_are_respelled() -> None:
     text = "use `training.train_on=all` or `protection.force=true`, omit `users` and `age`"
     assert as_options(text) == "use --train-on all or --force, omit --users and `age`"
     assert as_options(text, {"--users"}) == text.replace("`users`", "--users")
+    assert as_options("`strategy_settings.classes=10`") == "--strategy-set classes=10"
     assert as_labels("use `training.train_on=all`") == "use “Train on” all"
 
 
@@ -41,4 +42,4 @@ def test_messages_name_only_settings_that_exist(package: str) -> None:
         texts = [node for node in nodes if isinstance(node, ast.Constant | ast.JoinedStr) and node not in docstrings]
         keys |= {key for node in texts for key, _ in MENTION.findall(ast.unparse(node))}
     assert keys
-    assert keys <= {setting.key for setting in settings_with_options()}
+    assert keys - {"strategy_settings.classes"} <= {setting.key for setting in settings_with_options()}

@@ -154,7 +154,7 @@ def test_other_models_are_refused_before_the_run():
     check_methods(run, with_head(1000, 768))
     with pytest.raises(SettingsConflictError, match="set to 1000 classes") as raised:
         check_methods(run, with_head(100, 64))
-    assert raised.value.hint == "pass --strategy-set classes=100"
+    assert raised.value.hint == "pass `strategy_settings.classes=100`"
     for manifest in (load_manifest(DEFAULT_ARTIFACTS, verify=False), with_head(3000, 2049)):
         with pytest.raises(SettingsConflictError, match="trains only a linear head"):
             check_methods(run, manifest)

@@ -11,10 +11,10 @@ from transformers import ResNetConfig, ResNetForImageClassification
 from typer.testing import CliRunner
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_setup import check_fit
+from fedbus.agents.runtime.run_control.data_checks import check_fit
 from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
 from fedbus.agents.tools.cli import main
-from fedbus.agents.tools.cli.artifacts import app
+from fedbus.agents.tools.cli.main import app
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import read_model_input
@@ -41,7 +41,7 @@ def test_build_makes_a_folder_with_the_options_given(model_folder: Path, tmp_pat
     labels.write_text("cat\ndog\n\n")
     options = "--train last-1 --optimizer adamw --learning-rate 0.002 --weight-decay 0.1 --clip-norm 1 --licence MIT"
     where = ["--model", str(model_folder), "-o", str(tmp_path / "out"), "--labels", str(labels)]
-    result = CliRunner().invoke(app, ["build", *where, *options.split(), "--label-smoothing", "0.1"])
+    result = CliRunner().invoke(app, ["artifacts", "build", *where, *options.split(), "--label-smoothing", "0.1"])
     assert result.exit_code == 0, result.exception
     assert "last-1" in result.stdout
     manifest = load_manifest(tmp_path / "out")
@@ -69,19 +69,19 @@ def test_show_reports_a_folder_and_finds_damage(model_folder: Path, tmp_path: Pa
         "-o",
         str(tmp_path),
     ]
-    assert CliRunner().invoke(app, command).exit_code == 0
-    result = CliRunner().invoke(app, ["show", str(tmp_path)])
+    assert CliRunner().invoke(app, ["artifacts", *command]).exit_code == 0
+    result = CliRunner().invoke(app, ["artifacts", "show", str(tmp_path)])
     assert result.exit_code == 0
     assert "85 of" in result.stdout
     assert "int8, activations within" in result.stdout
     (tmp_path / "trainable.f32").write_bytes(b"")
-    assert isinstance(CliRunner().invoke(app, ["show", str(tmp_path)]).exception, ArtifactIntegrityError)
+    assert isinstance(CliRunner().invoke(app, ["artifacts", "show", str(tmp_path)]).exception, ArtifactIntegrityError)
 
 
 @pytest.mark.parametrize("option", ["--learning-rate=0", "--learning-rate=nan", "--label-smoothing=1", "--clip-norm=0"])
 def test_numbers_out_of_range_are_refused(option: str, model_folder: Path, tmp_path: Path) -> None:
     command = ["build", "--model", str(model_folder), "--train", "head", "-o", str(tmp_path / "out"), option]
-    result = CliRunner().invoke(app, command)
+    result = CliRunner().invoke(app, ["artifacts", *command])
     assert isinstance(result.exception, ExportError)
     assert not (tmp_path / "out").exists()
 
@@ -89,7 +89,7 @@ def test_numbers_out_of_range_are_refused(option: str, model_folder: Path, tmp_p
 def test_a_file_in_the_place_of_the_folder_is_refused(model_folder: Path, tmp_path: Path) -> None:
     (tmp_path / "out").write_text("in the way")
     command = ["build", "--model", str(model_folder), "--train", "head", "-o", str(tmp_path / "out")]
-    assert isinstance(CliRunner().invoke(app, command).exception, ExportError)
+    assert isinstance(CliRunner().invoke(app, ["artifacts", *command]).exception, ExportError)
 
 
 def test_the_command_line_starts_without_torch() -> None:
@@ -146,7 +146,7 @@ def test_a_class_whose_name_no_client_takes_is_refused_wherever_it_comes_in(tmp_
         tmp_path / "model"
     )
     command = ["build", "--model", str(tmp_path / "model"), "--train", "head", "-o", str(tmp_path / "a")]
-    assert isinstance(CliRunner().invoke(app, command).exception, ClassNamesError)
+    assert isinstance(CliRunner().invoke(app, ["artifacts", *command]).exception, ClassNamesError)
     with pytest.raises(ClassNamesError):
         read_model_input(tmp_path / "model")
 
@@ -244,7 +244,7 @@ def test_a_layer_alone_is_one_layer(tmp_path: Path) -> None:
         "    return fedbus.Model(torch.nn.Sequential(*layers), fedbus.Vectors(4), classes=3)\n"
     )
     source, out = f"{tmp_path / 'mine.py'}:model", str(tmp_path / "out")
-    result = CliRunner().invoke(app, ["build", "--model", source, "--train", "full", "-o", out])
+    result = CliRunner().invoke(app, ["artifacts", "build", "--model", source, "--train", "full", "-o", out])
     assert result.exit_code == 0, result.exception
     assert "in 1 layer: means and variances" in result.stdout
     assert "off in 1 layer, so" in result.stdout

@@ -15,7 +15,6 @@ from PIL import Image
 from typer.main import get_command
 from typer.testing import CliRunner, Result
 
-from fedbus.agents.tools.cli.data import app
 from fedbus.agents.tools.cli.main import app as fedbus
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.data.dataset import load_dataset
@@ -26,7 +25,7 @@ from tests.unit.data.pictures import picture, save
 
 
 def run(*arguments: object) -> Result:
-    return CliRunner(env={"COLUMNS": "200"}).invoke(app, [str(argument) for argument in arguments])
+    return CliRunner(env={"COLUMNS": "200"}).invoke(fedbus, ["data", *map(str, arguments)])
 
 
 def test_prepare_takes_the_models_resolution_and_says_what_it_left_out(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from fedbus.agents.core.strategies import adaptive
 from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments import planned_run
+from fedbus.agents.tools.experiments import planned_run, strategy_source
 from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, SweepPlan, read_sweep_file, sweep_of
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import PreparationListener
@@ -224,12 +224,12 @@ def test_a_run_is_another_one_after_its_strategy_has_changed(monkeypatch: pytest
     assert both() == before
     sources = {adaptive: f"{inspect.getsource(adaptive)}\n# changed"}
     read = inspect.getsource
-    monkeypatch.setattr(planned_run.inspect, "getsource", lambda part: sources.get(part) or read(part))
+    monkeypatch.setattr(strategy_source.inspect, "getsource", lambda part: sources.get(part) or read(part))
     # Another process would load the changed module.
-    planned_run._digest_of_built_in.cache_clear()
+    strategy_source._digest_of_built_in.cache_clear()
     after = both()
     monkeypatch.undo()
-    planned_run._digest_of_built_in.cache_clear()
+    strategy_source._digest_of_built_in.cache_clear()
     assert after[0] != before[0]
     assert after[1] == before[1]
 
