@@ -126,8 +126,8 @@ class CommitPipeline:
         except Exception as error:
             self._fail(batch, error)
             return
-        crash_point("gateway.object_put")
         for commit in batch:
+            crash_point("gateway.object_put")
             if commit.update is None:
                 self._fail([commit], wrong_digest())
             else:
