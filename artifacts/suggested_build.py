@@ -11,13 +11,14 @@ from fedbus.artifacts.progress import Stage
 from fedbus.data.dataset import load_dataset
 
 
-def build_suggested(dataset: Path, out: Path, *, stage: Stage) -> ArtifactManifest:
+def build_suggested(dataset: Path, out: Path, *, stage: Stage, command: str = "") -> ArtifactManifest:
     """Write the artifacts of the suggested model for a dataset into the folder `out`, and return their manifest.
 
     Args:
         dataset: folder with the users' examples.
         out: target folder, which is created if necessary. An earlier build in it is replaced.
         stage: called with a short text before each slow part of the build, to show progress.
+        command: what the manifest records in place of `build_command`.
 
     Raises:
         DatasetError: the dataset is missing or damaged.
@@ -30,7 +31,7 @@ def build_suggested(dataset: Path, out: Path, *, stage: Stage) -> ArtifactManife
     except ModuleNotFoundError as error:
         raise missing_package_error(error) from error
     model = suggest_model(manifest)
-    return build_artifacts(model, model.options, out, command=build_command(dataset, out), stage=stage)
+    return build_artifacts(model, model.options, out, command=command or build_command(dataset, out), stage=stage)
 
 
 def build_command(dataset: Path, out: Path) -> str:

@@ -87,7 +87,11 @@ def without_held_out(users: int, dataset: DatasetManifest, data: Path) -> int:
 
 
 def ensure_artifacts(
-    data: Path, *, report: Callable[[str], None], stage: Callable[[str], None] = lambda _: None
+    data: Path,
+    *,
+    report: Callable[[str], None],
+    stage: Callable[[str], None] = lambda _: None,
+    is_temporary: bool = False,
 ) -> Path:
     """Return the artifacts to train on a dataset: the bundled ones if they fit it, or else those of a suggested model.
 
@@ -97,6 +101,8 @@ def ensure_artifacts(
         data: folder of the users' dataset.
         report: called with lines for the operator, about a suggested model.
         stage: called with a short text before each slow part of a build.
+        is_temporary: whether the folder will be deleted. No advice and no manifest names it then, so that the same
+            data give the same artifacts, and experiments find their earlier runs.
 
     Raises:
         DatasetError: the dataset is missing or damaged.
@@ -106,6 +112,10 @@ def ensure_artifacts(
     if fits(load_manifest(DEFAULT_ARTIFACTS, verify=False), dataset):
         return DEFAULT_ARTIFACTS
     folder = data.parent / "model" if data.name == USERS else data.parent / f"{data.resolve().name}-model"
+    if is_temporary:
+        built = build_suggested(data, folder, stage=stage, command=build_command(Path(USERS), Path(folder.name)))
+        report(describe_suggested(built, data, folder)[0])
+        return folder
     if (folder / MANIFEST_NAME).exists():
         manifest = _earlier(folder)
         if fits(manifest, dataset):

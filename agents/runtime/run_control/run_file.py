@@ -225,6 +225,7 @@ def objects_of(started: RunStarted) -> RunObjects:
 
 def sources_in(content: Settings, folder: Path) -> RunSources:
     """Return the folders of the table ``sources``. Relative paths start at ``folder``."""
+    _check_keys(content, "sources")
     spec = SourcesSpec.model_validate(content)
     artifacts = artifacts_folder(spec.artifacts or RunSources.artifacts, folder)
     data = folder / (spec.data or RunSources.users)

@@ -48,7 +48,7 @@ def cross_validate(
     config_file: ConfigFile = None,
     **options: Any,
 ) -> None:
-    """RunMeasure how a model does for new users: divide the users into folds, and hold out each fold in one simulation.
+    """Measure how a model does for new users: divide the users into folds, and hold out each fold in one simulation.
 
     The folds have the users of --data and of its held-out part. Exit with 1 if a run failed.
     """

@@ -36,7 +36,7 @@ from fedbus.bus.schemas.problems import describe_error
 RunName = Annotated[str, typer.Option("--name", help="Name of the run. Default: a name with the current time.")]
 ConfigFile = Annotated[
     Path | None,
-    typer.Option("--config", metavar="FILE.toml", help="Run file with all settings, in place of the options below."),
+    typer.Option("--config", metavar="FILE.toml", help="Run file with all settings, in place of their options."),
 ]
 FromRun = Annotated[
     str,

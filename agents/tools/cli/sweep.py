@@ -47,7 +47,9 @@ def sweep(
     dashboard: Annotated[
         bool, typer.Option("--dashboard", help="Serve the results live for a browser on this machine.")
     ] = False,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="List the runs, and simulate nothing.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="List the runs, and simulate nothing. Raw data are still labelled.")
+    ] = False,
 ) -> None:
     """Simulate a run for each combination of settings and seed, and write the results as tables.
 

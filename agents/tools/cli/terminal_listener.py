@@ -32,7 +32,7 @@ from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation
 from fedbus.data.wording import Progress
 
 T = TypeVar("T")
-_BY_HAND_ADVICE = f"add the option to this command, and use `sources.data=DIR/{USERS}`:"
+_BY_HAND_ADVICE = f"add the option to the following command, and then use `sources.data=DIR/{USERS}`:"
 
 
 class TerminalListener(PreparationListener):

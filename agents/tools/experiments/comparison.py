@@ -259,7 +259,7 @@ def plan_comparison(
         seeds, first_seed: a list of seeds, or their number and the first one. Without both, see ``both_sides``.
         measures: see ``choose_measure``.
         central: whether to add the central baselines of both methods.
-        listener: hears each choice and warning that users should read before the start.
+        listener: gets each choice and warning that users should read before the start.
 
     Raises:
         FedbusError: see ``both_sides``, ``check_sides`` and ``choose_measure``.

@@ -134,7 +134,7 @@ def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool
         if unowned := [entry.source for entry in part.manifest.images if entry.user is None]:
             raise PartitionError(
                 f"cross-validation needs the user of each example; {part.directory} has none for {some_of(unowned, 3)}",
-                hint="prepare the data with --user COLUMN, or give each user a file or a folder",
+                hint="use fedbus data prepare --user COLUMN, or give each user a file or a folder",
             )
     # Two sources can have the same ids, such as "row 2".
     entries = [entry for part in parts for entry in part.manifest.images]

@@ -27,7 +27,6 @@ from fedbus.agents.runtime.run_control.data_defaults import (
     BY_USER,
     DEFAULT_EXAMPLES,
     DEFAULT_USERS,
-    UserExamples,
     check_before_data,
     ensure_artifacts,
     manifest_in,
@@ -43,7 +42,7 @@ from fedbus.agents.runtime.run_control.run_file import (
     sources_in,
 )
 from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.starting.raw_sources import is_raw, label_held_out, prepare_raw
+from fedbus.agents.tools.starting.raw_sources import check_labels, is_raw, label_held_out, prepare_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
 from fedbus.bus.process.files import temporary_folder
@@ -93,11 +92,6 @@ class RunPreparer:
         before_labels(run)
         config, sources = run.config, run.sources
         if isinstance(sources, RunSources) and sources.evaluated_on in self._unlabelled:
-            if not sources.sites:
-                # Refuse an impossible partition before labels cost time or money.
-                unused_in(
-                    sources.users, UserExamples(config.users, config.images_per_user, sources.partition), config.seed
-                )
             label_held_out(sources.evaluated_on, config.labelling, self._listener)
             self._unlabelled.remove(sources.evaluated_on)
         return run
@@ -134,6 +128,10 @@ class RunPreparer:
         assert data is not None
         model, model_folder = sources.pop("model", None), request.source("model")
         model = str(model_folder) if model_folder and model_folder.exists() else model and str(model)
+        if (evaluated := request.source("held_out")) and not evaluated.exists():
+            raise PreparationError(
+                f"`sources.held_out={evaluated}` does not exist", hint="fedbus data prepare takes a fraction too"
+            )
         held_out = request.folder / sources.pop("held_out") if is_raw(request.source("held_out")) else None
         has_labels = labelling.provider == "truth"
         key = (data.resolve(), held_out and held_out.resolve(), model, config.seed, has_labels or labelling)
@@ -141,6 +139,7 @@ class RunPreparer:
             check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
             preparation = Preparation(data, self._new_folder(), held_out=held_out, seed=config.seed)
             prepared, artifacts = prepare_raw(preparation, model, self._listener, has_labels=has_labels)
+            check_labels(prepared.manifests[0], labelling)
             self._converted[key] = {"data": prepared.folders[0], **({"artifacts": artifacts} if artifacts else {})}
             if not has_labels:
                 self._unlabelled.add(prepared.folders[1])
@@ -165,19 +164,25 @@ class RunPreparer:
         if not (data / MANIFEST_NAME).is_file():
             # This raises an error that explains what the folder has instead.
             load_dataset(data)
+        partition = {} if is_reluctant else self._partition(request, data)
         if has_artifacts:
-            return self._partition(request, data)
+            return partition
         if data not in self._artifacts:
             check_before_data(settings)
+            is_temporary = self._is_converted(data) and not self._data_folder
             with self._listener.building() as stage:
-                self._artifacts[data] = ensure_artifacts(data, report=self._listener.note, stage=stage)
+                self._artifacts[data] = ensure_artifacts(
+                    data, report=self._listener.note, stage=stage, is_temporary=is_temporary
+                )
         artifacts, (users, examples) = self._artifacts[data], _counts(settings)
-        # Relative paths in the settings start at the request's folder.
-        chosen = {"sources.artifacts": artifacts if request.folder == Path() else artifacts.absolute()}
         needed = (users or DEFAULT_USERS) * (examples or DEFAULT_EXAMPLES)
-        if is_reluctant and artifacts == DEFAULT_ARTIFACTS and needed <= len(manifest_in(data).images):
-            return chosen
-        return chosen | self._partition(request, data)
+        if is_reluctant and (artifacts != DEFAULT_ARTIFACTS or needed > len(manifest_in(data).images)):
+            partition = self._partition(request, data)
+        # Relative paths in the settings start at the request's folder.
+        return partition | {"sources.artifacts": artifacts if request.folder == Path() else artifacts.absolute()}
+
+    def _is_converted(self, data: Path) -> bool:
+        return any(sources["data"] == data for sources in self._converted.values())
 
     def _partition(self, request: RunRequest, data: Path) -> dict[str, Any]:
         settings, dataset = request.settings, manifest_in(data)
@@ -196,6 +201,9 @@ class RunPreparer:
                     f"{chosen.users} users train instead of {asked}, because the others are held out; to train all, "
                     "prepare the data with --split within-users"
                 )
+        if self._is_converted(data):
+            # Refuse an impossible partition before a model or labels cost time and money.
+            unused_in(data, chosen, int(settings.get("seed", 0)))
         if chosen != (users or DEFAULT_USERS, examples or DEFAULT_EXAMPLES, scheme or RunSources.partition):
             self._once(self._listener.note, f"{data} has {number_of(len(dataset.images), 'examples')}: {chosen}")
         return chosen.by_path()

@@ -9,13 +9,13 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
-from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.agents.tools.starting.request import PreparationListener
 from fedbus.data.class_names import labels_in
-from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, load_dataset
+from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, DatasetManifest, load_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.decoding import image_suffixes
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
@@ -63,6 +63,17 @@ def prepare_raw(
         data = prepare_data(preparation, progress=progress)
     listener.prepared(preparation, data, has_labels=has_labels)
     return data, artifacts
+
+
+def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
+    """Raise PreparationError if photos have no labels, and the run lacks a labeller or a model that names classes."""
+    has_labeller = labelling.provider != "truth"
+    if dataset.image is not None and not (dataset.classes if has_labeller else labels_in(dataset.images)):
+        raise PreparationError(
+            f"the photos of {dataset.name} have no labels",
+            hint=f"use a folder for each class, or both `sources.model={DEFAULT_MODEL}` and "
+            f"`labelling.provider=model:{EXAMPLE_MODEL}`",
+        )
 
 
 def label_held_out(folder: Path, labelling: LabellingSpec, listener: PreparationListener) -> None:

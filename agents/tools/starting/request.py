@@ -1,9 +1,9 @@
-"""Describe a request for a new run, and the listener that hears how it is prepared."""
+"""Define the request for a new run, and the listener that reports its preparation."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
@@ -12,6 +12,7 @@ from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData
 from fedbus.agents.runtime.run_control.run_file import config_names, read_toml
 from fedbus.agents.tools.simulation.simulate import run_to_end
+from fedbus.bus.errors import FedbusError
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.wording import Progress
 
@@ -48,7 +49,7 @@ DEMO = replace(OPTIONS, always_recommends=True)
 
 @dataclass(frozen=True)
 class RunRequest:
-    """What somebody has asked for.
+    """The settings of a new run, as a command, a program, a file or the form gave them.
 
     Attributes:
         settings: only the given ones, with the names of ``RunConfig``. The table ``sources`` names data and model.
@@ -73,7 +74,7 @@ class RunRequest:
 
 
 class PreparationListener:
-    """Hears what the preparation of a run does. This class passes lines to ``say``, and shows no progress."""
+    """Reports what the preparation of a run does. This class passes lines to ``say``, and shows no progress."""
 
     def __init__(self, say: Callable[[str], object] = lambda line: None) -> None:
         self._say = say
@@ -93,7 +94,7 @@ class PreparationListener:
     def reading(self, preparation: Preparation) -> AbstractContextManager[Progress]:
         """Enclose the conversion of files into datasets. Yield a function that takes its progress."""
         self.note(f"preparing {preparation.source}")
-        return nullcontext(lambda step, done, total: None)
+        return _advising_prepare()
 
     def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
         """Take the result of that conversion. Without ``has_labels``, a labeller replaces the labels of the files."""
@@ -104,3 +105,13 @@ class PreparationListener:
         """Run ``work`` to its end. Pass it a function that takes the numbers of labelled examples and of all."""
         self.note("labelling the held-out examples")
         return run_to_end(work(lambda done, total: None))
+
+
+@contextmanager
+def _advising_prepare() -> Iterator[Progress]:
+    try:
+        yield lambda step, done, total: None
+    except FedbusError as error:
+        if "--" in error.hint:
+            error.add_note('fedbus.prepare takes such options, as in data=fedbus.prepare(FILE, label="COLUMN")')
+        raise

@@ -24,7 +24,11 @@ def new_config(training: dict[str, Any], **settings: Any) -> RunConfig:
     [
         ({"personal": ("head",), "ditto": 0.1}, {}, "`training.personal` and `training.ditto` exclude each other"),
         ({"ditto": 0.1}, {"asynchronous": AsynchronousSpec(buffer=2)}, "`training.ditto` needs rounds that wait"),
-        ({"proximal": 20, "learning_rate": 0.05}, {"strategy": "fednova"}, "fednova needs a `training.proximal` below"),
+        (
+            {"proximal": 20, "learning_rate": 0.05},
+            {"strategy": "fednova"},
+            "fednova` needs a `training.proximal` below",
+        ),
         ({"proximal": 1, "momentum": 0.5}, {"strategy": "fednova"}, "but not for both"),
         ({"stragglers": {"fraction": 0.5}}, {}, "the run has only one"),
         ({"stragglers": {"fraction": 1, "drop": True}}, {}, "all users are stragglers"),

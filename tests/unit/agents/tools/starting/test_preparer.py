@@ -6,12 +6,13 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import RUN_FILE, PreparationListener, RunRequest
-from tests.broker.gateway.test_data import photos
+from tests.broker.gateway.test_data import heart, photos
 
 
 @pytest.fixture
@@ -43,7 +44,8 @@ def test_held_out_examples_can_be_raw_too(archive: Path) -> None:
     [
         ({"round": 3}, {}, "no setting round"),
         ({"strategy": "fedavgg"}, {}, "fedavgg"),
-        ({}, {"modle": "a/b"}, "modle"),
+        ({}, {"modle": "a/b"}, "sources.modle"),
+        ({}, {"held_out": "0.3"}, "held_out=0.3` does not exist"),
         ({}, {"model": 3}, "model"),
         ({"strategy": "median", "protection": True}, {}, "single updates"),
         ({"labelling": {"provider": "recorded"}}, {}, "file"),
@@ -57,3 +59,26 @@ def test_a_wrong_request_is_refused_before_any_work(archive: Path, settings: dic
         RunPreparer(PreparationListener(pytest.fail)).prepare(
             RunRequest({**settings, "sources": {"data": archive, **sources}}, RUN_FILE)
         )
+
+
+def test_photos_without_labels_need_a_model_and_a_labeller(tmp_path: Path) -> None:
+    for shade in range(10):
+        Image.new("L", (8, 8), shade).save(tmp_path / f"{shade}.png")
+    with pytest.raises(fedbus.FedbusError, match=r"both `sources\.model=.*`labelling\.provider="):
+        fedbus.simulate(data=tmp_path)
+
+
+def test_too_many_users_are_refused_before_a_model_is_built(tmp_path: Path) -> None:
+    (tmp_path / "heart.csv").write_bytes(heart())
+    request = RunRequest({"users": 500, "sources": {"data": tmp_path / "heart.csv"}}, RUN_FILE)
+    with pytest.raises(fedbus.FedbusError, match="500 users"):
+        RunPreparer(data_folder=tmp_path / "data").prepare(request)
+    assert not (tmp_path / "data" / "model").exists()
+
+
+@pytest.mark.large
+def test_an_experiment_on_a_raw_table_finds_its_earlier_runs(tmp_path: Path) -> None:
+    (tmp_path / "heart.csv").write_bytes(heart())
+    for _ in range(2):
+        fedbus.compare("fedavg", "fedadam", data=tmp_path / "heart.csv", rounds=1, seeds=2, out=tmp_path, workers=1)
+    assert len(list(tmp_path.rglob("*.jsonl.gz"))) == 4
