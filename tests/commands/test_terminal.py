@@ -11,6 +11,7 @@ import re
 import struct
 import sys
 import termios
+import tty
 
 import pytest
 
@@ -26,6 +27,10 @@ async def in_a_terminal(shell: Shell, *words: str, until: str = "", **environmen
     """All that a command writes into a terminal until it ends, or has said ``until`` and got Ctrl-C; its exit code."""
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", HEIGHT, WIDTH, 0, 0))
+    # Without NOFLSH, Ctrl-C discards output that is not read yet, such as the end of a picture.
+    modes = termios.tcgetattr(theirs)
+    modes[tty.LFLAG] |= termios.NOFLSH
+    termios.tcsetattr(theirs, termios.TCSANOW, modes)
     kept = {name: value for name, value in shell.environment.items() if name != "COLUMNS"}
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "fedbus.agents.tools.cli", *words),
