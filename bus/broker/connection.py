@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import logging
 import re
 import time
@@ -269,7 +270,26 @@ class BrokerConnection:
 
     async def stream_info(self, stream: str, *, resuming: bool = False) -> StreamInfo:
         """Return the configuration and state of a stream. ``persist`` explains ``resuming``."""
-        return await self.persist(lambda: self.js.stream_info(stream), resuming=resuming)
+        info: StreamInfo = StreamInfo.from_response(await self.describe_stream(stream, {}, resuming=resuming))
+        return info
+
+    async def describe_stream(self, stream: str, options: dict[str, Any], *, resuming: bool = False) -> dict[str, Any]:
+        """Return the leader's full description of a stream. ``StreamInfo`` of nats-py 2.16 leaves out parts of it.
+
+        A replica that has no leader answers with its own state, which may be old. Such an answer counts as an outage.
+        """
+
+        async def ask() -> dict[str, Any]:
+            reply = await self.nc.request(f"$JS.API.STREAM.INFO.{stream}", json.dumps(options).encode(), timeout=5)
+            answer: dict[str, Any] = json.loads(reply.data)
+            if "error" in answer:
+                raise nats.js.errors.APIError.from_error(answer["error"])
+            cluster = answer.get("cluster", {})
+            if cluster.get("replicas") and not cluster.get("leader"):
+                raise nats.js.errors.ServiceUnavailableError(description=f"the stream {stream} has no leader")
+            return answer
+
+        return await self.persist(ask, resuming=resuming)
 
     async def publish_if_last(
         self,

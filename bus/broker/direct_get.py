@@ -9,13 +9,10 @@ import time
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from functools import partial
-from typing import Any
 
 import nats.errors
 from nats.aio.msg import Msg
 from nats.js.api import RawStreamMsg
-from nats.js.errors import APIError
 
 from fedbus.bus.broker.connection import BrokerConnection
 
@@ -198,8 +195,7 @@ async def stream_state(connection: BrokerConnection, stream: str, filter_: str) 
     """Return the state of a stream, with the subjects that match ``filter_``."""
     subjects: dict[str, int] = {}
     while True:
-        request = json.dumps({"subjects_filter": filter_, "offset": len(subjects)}).encode()
-        info = await connection.persist(partial(_read_stream_info, connection, stream, request))
+        info = await connection.describe_stream(stream, {"subjects_filter": filter_, "offset": len(subjects)})
         page = info["state"].get("subjects") or {}
         subjects |= page
         if not page or len(subjects) >= info.get("total", 0):
@@ -209,18 +205,8 @@ async def stream_state(connection: BrokerConnection, stream: str, filter_: str) 
 
 async def find_lost_sequences(connection: BrokerConnection, stream: str) -> list[int]:
     """Return the sequences that are missing in the stream, in order, as its leader reports them."""
-    request = json.dumps({"deleted_details": True}).encode()
-    info = await connection.persist(partial(_read_stream_info, connection, stream, request))
+    info = await connection.describe_stream(stream, {"deleted_details": True})
     return sorted(info["state"].get("deleted") or [])
-
-
-async def _read_stream_info(connection: BrokerConnection, stream: str, request: bytes) -> dict[str, Any]:
-    """Return the broker's full description of a stream. nats-py 2.16 leaves out parts of it."""
-    answer = json.loads((await connection.nc.request(f"$JS.API.STREAM.INFO.{stream}", request, timeout=5)).data)
-    if "error" in answer:
-        raise APIError.from_error(answer["error"])
-    description: dict[str, Any] = answer
-    return description
 
 
 def _stored(message: Msg, headers: dict[str, str]) -> DirectMessage:

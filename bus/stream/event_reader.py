@@ -224,6 +224,19 @@ class EventReader:
                 lost = await find_lost_sequences(self._connection, EVENT_STREAM)
                 for sequence in [sequence for sequence in lost if sequence > self._last][:MAX_GAP_EVENTS]:
                     self._report_missing(sequence)
+        name = await self._connection.persist(self._add_consumer)
+        async with contextlib.AsyncExitStack() as opening:
+            reader = PullReader(self._connection, EVENT_STREAM, name)
+            self._reader = await opening.enter_async_context(reader.subscribed())
+            self._open = opening.pop_all()
+        self._expected = 1
+        self._ready.clear()
+
+    async def _add_consumer(self) -> str:
+        """Add a consumer under a new name, and return the name.
+
+        A cluster can place a consumer on a broker that is cut off. Another attempt with the same name would stay there.
+        """
         name = f"follow-{self._connection.nc.new_inbox().rsplit('.', 1)[1]}"
         config = ConsumerConfig(
             name=name,
@@ -235,13 +248,8 @@ class EventReader:
             mem_storage=True,
             num_replicas=1,
         )
-        async with contextlib.AsyncExitStack() as opening:
-            await self._connection.persist(lambda: self._connection.js.add_consumer(EVENT_STREAM, config))
-            reader = PullReader(self._connection, EVENT_STREAM, name)
-            self._reader = await opening.enter_async_context(reader.subscribed())
-            self._open = opening.pop_all()
-        self._expected = 1
-        self._ready.clear()
+        await self._connection.js.add_consumer(EVENT_STREAM, config)
+        return name
 
     async def close(self) -> None:
         """Unsubscribe from the consumer. The next read creates another one that continues after the last event."""

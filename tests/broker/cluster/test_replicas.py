@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.bus.broker import connect
 from fedbus.bus.broker.cluster import EmbeddedCluster
 from fedbus.bus.broker.topology import OBJECT_STREAM, STREAMS, TOKEN_STREAM
 from fedbus.bus.client import Bus
@@ -225,12 +226,42 @@ async def test_a_bus_leaves_a_broker_that_is_cut_off_although_it_answers_other_r
         assert bus.connection.nc.connected_url.geturl() != url
 
 
+@pytest.mark.chaos
+@pytest.mark.asyncio(loop_scope="session")  # the loop of the proxies in ``torn``
+@pytest.mark.timeout(240)
+async def test_a_follower_that_has_lost_its_leader_is_not_believed(
+    torn: Torn, unique_run: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A follower is silent at first. After some seconds without a leader, it answers with its own old state."""
+    monkeypatch.setattr(connect, "GRACE_S", 0)
+    async with apart(torn, EVENT_STREAM) as (near, far, follower):
+        newest = (await near.publish(RoundStarted(run=unique_run, round=1))).sequence
+        # The cluster may still place the consumer of a reader on the follower.
+        assert await asyncio.gather(*(count_events(near, unique_run) for _ in range(6))) == [1] * 6
+
+        async def follower_answers() -> bool:
+            try:
+                await far.connection.nc.request(f"$JS.API.STREAM.INFO.{EVENT_STREAM}", timeout=1)
+            except TimeoutError:
+                return False
+            return True
+
+        await wait_for(follower_answers, within_s=60)
+        near.connection.nc.set_server_pool([torn.brokers[follower].url])
+        await near.connection.nc.force_reconnect()
+        await wait_for(lambda: near.connection.losses)
+        answers = asyncio.gather(near.last_sequence(), far.last_sequence())
+        await assert_pending(answers)
+        torn.heal()
+        assert await answers == [newest, newest]
+
+
 async def fetch_some(consumer: PullConsumer) -> list[EventDelivery]:
     """Return the next deliveries, at least one."""
     return await wait_for(lambda: consumer.fetch(10, timeout_s=2), within_s=30)
 
 
-async def assert_pending(request: asyncio.Task[Any]) -> None:
+async def assert_pending(request: asyncio.Future[Any]) -> None:
     """Check that a request is not answered while the leader cannot be reached."""
     done, _ = await asyncio.wait([request], timeout=PENDING_S)
     assert not done
