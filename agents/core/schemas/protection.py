@@ -136,7 +136,7 @@ def switched(given: Any) -> Any:
         ValueError: protection is switched off, but has settings.
     """
     if isinstance(given, ProtectionSpec):
-        given = given.model_dump()
+        given = given.model_dump() | ({"enabled": given.enabled} if "enabled" in given.model_fields_set else {})
     if isinstance(given, bool):
         given = {"enabled": given}
     if not isinstance(given, dict):

@@ -5,6 +5,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
 from fedbus.agents.core.rounds.settings import check_settings
+from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import nested, tables_merged
 from fedbus.agents.core.strategies.registry import built_in
@@ -17,7 +18,7 @@ def config_with(settings):
     return RunConfig.model_validate(tables_merged(config(users=100, rounds=10).model_dump(), nested(settings)))
 
 
-@pytest.mark.parametrize("given", [True, {}, {"enabled": True}, {"epsilon": 8}])
+@pytest.mark.parametrize("given", [True, {}, {"enabled": True}, {"epsilon": 8}, ProtectionSpec(epsilon=8)])
 def test_any_setting_of_the_table_switches_protection_on(given):
     protected = config_with({"protection": given})
     assert (protected.protection.enabled, protected.encoding, protected.clip_norm) == (True, "masked", 0.3)
@@ -26,6 +27,7 @@ def test_any_setting_of_the_table_switches_protection_on(given):
 
 def test_protection_that_is_off_leaves_no_trace_and_takes_no_budget():
     assert config_with({"protection.enabled": False}).model_dump_json() == config_with({}).model_dump_json()
+    assert config_with({"protection": ProtectionSpec(enabled=False)}).protection is None
     with pytest.raises(ValidationError, match="switched off, but epsilon is set"):
         config_with({"protection": {"enabled": False, "epsilon": 8}})
 
