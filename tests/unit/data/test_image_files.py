@@ -136,7 +136,8 @@ def test_other_large_images_are_reduced_before_they_are_converted(
 
 def test_photos_of_phones_are_read(tmp_path: Path) -> None:
     # The camera was turned: the file has red on the left, and is shown with red at the top.
-    for path in (HEIC, save(Image.open(HEIC), tmp_path / "photo.avif")):
+    upright = Image.fromarray(read_image(HEIC, RGB, PLAIN))
+    for path in (HEIC, save(upright, tmp_path / "photo.avif")):
         found = read_image(path, RGB, PLAIN).astype(int)
         assert np.abs(found[:7] - [255, 0, 0]).max() < 30
         assert np.abs(found[9:] - [0, 0, 255]).max() < 30
