@@ -144,7 +144,9 @@ async def ensure_topology(js: JetStreamContext, *, replicas: int | None = None, 
         StreamRefusedError: the broker refuses a setting.
     """
     present_streams = await _present_streams(js, address)
-    wanted_streams = [replace(stream, num_replicas=replicas, metadata=MARK) for stream in STREAMS]
+    wanted_streams = [
+        _wanted(stream, present, replicas) for stream, present in zip(STREAMS, present_streams, strict=True)
+    ]
     if any(
         present and _differs(_merged(present, wanted), present)
         for present, wanted in zip(present_streams, wanted_streams, strict=True)
@@ -171,6 +173,20 @@ async def ensure_topology(js: JetStreamContext, *, replicas: int | None = None, 
                 if error.err_code == _NO_CLUSTER
                 else "raise the storage and stream limits of this account, or set NATS_URL to another server",
             ) from None
+
+
+def _wanted(stream: StreamConfig, present: StreamConfig | None, replicas: int | None) -> StreamConfig:
+    """Return one of ``STREAMS`` for a number of replicas. Only a stream with one replica is compressed.
+
+    After a crash, a replica on nats-server 2.15 can compress the file that it appends to, and then cannot read it.
+    Without ``replicas``, a stream keeps its compression, so that agents need not wait for the operator.
+    """
+    compression = stream.compression
+    if replicas is None and present is not None:
+        compression = present.compression
+    elif compression and (replicas or 1) > 1:
+        compression = StoreCompression.NONE
+    return replace(stream, num_replicas=replicas, metadata=MARK, compression=compression)
 
 
 async def _check_permissions(js: JetStreamContext) -> None:

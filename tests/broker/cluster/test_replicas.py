@@ -12,7 +12,7 @@ import pytest
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker import connect
 from fedbus.bus.broker.cluster import EmbeddedCluster
-from fedbus.bus.broker.topology import OBJECT_STREAM, STREAMS, TOKEN_STREAM
+from fedbus.bus.broker.topology import OBJECT_STREAM, STREAMS, TOKEN_STREAM, ensure_topology
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, events_of
@@ -56,7 +56,15 @@ async def step_down(bus: Bus, what: str) -> None:
 async def test_every_stream_is_stored_on_each_broker(clustered: Bus) -> None:
     for stream in STREAMS:
         info = await clustered.connection.js.stream_info(stream.name or "")
-        assert info.config.num_replicas == 3
+        assert (info.config.num_replicas, info.config.compression) == (3, "none")
+
+
+async def test_only_the_operator_ends_the_compression_of_an_older_cluster(clustered: Bus) -> None:
+    link = clustered.connection
+    await link.js.update_stream((await link.stream_info(EVENT_STREAM)).config, compression="s2")
+    for replicas, expected in [(None, "s2"), (3, "none"), (None, "none")]:
+        await ensure_topology(link.js, replicas=replicas)
+        assert (await link.stream_info(EVENT_STREAM)).config.compression == expected
 
 
 @pytest.mark.timeout(120)
