@@ -1,4 +1,7 @@
-"""The evaluator agent: scores each round's model and the base model on the run's held-out examples."""
+"""The evaluator agent: scores each round's model and the base model on the run's held-out examples.
+
+Real users score the models themselves, and the evaluator pools their sums.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +18,17 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError, open_task_type
-from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
-from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.events import (
+    EvaluationFailed,
+    ModelEvaluated,
+    ModelPublished,
+    RunStarted,
+    UserEvaluated,
+)
+from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_remembering
+from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
@@ -28,7 +38,7 @@ from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.tasks import run_until
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.subjects import event_subject, events_of_type
+from fedbus.bus.schemas.subjects import event_subject, events_of_type, filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.bus.workers.worker import work
 
@@ -75,8 +85,13 @@ class Evaluator:
                 number, model = 0, started.base_model
             case ModelPublished() as published:
                 started, number, model = await self._start_of(published.run), published.round, published.model
+            case UserEvaluated() as answer:
+                await self._pool(await self._start_of(answer.run), answer.round, stored)
+                return
             case _:
                 return
+        if started.config.real_users:
+            return
         evaluated = await self._evaluate(started, number, model)
         crash_point("evaluator.details_put")
         try:
@@ -94,6 +109,27 @@ class Evaluator:
                 extra={"run": started.run, "round": number},
             )
 
+    async def _pool(self, started: RunStarted, number: int, cause: Stored) -> None:
+        """Publish the evaluation of a round if all real users have answered."""
+        if await self._bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number))):
+            return
+        if (answers := await self._answers(started, number)) and (of_base := await self._answers(started, 0)):
+            classes = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset)).classes
+            evaluated = await pooled_evaluation(self._bus.objects, started, classes, of_base, answers)
+            crash_point("evaluator.details_put")
+            await self._bus.publish(evaluated, cause=cause.event)
+            crash_point("evaluator.published")
+
+    async def _answers(self, started: RunStarted, number: int) -> list[UserEvaluated]:
+        """Return the answers of all real users for a round, or none if one is missing."""
+        answers = []
+        for user in started.config.real_users:
+            stored = await self._bus.find(filter_of(UserEvaluated, run=started.run, round=str(number), user=user))
+            if stored is None or not isinstance(stored.event.data, UserEvaluated):
+                return []
+            answers.append(stored.event.data)
+        return answers
+
     async def give_up(self, stored: Stored, reason: str) -> None:
         """Publish ``evaluation.failed``, so that the run does not wait for this evaluation."""
         match stored.event.data:
@@ -105,6 +141,8 @@ class Evaluator:
                 failed = EvaluationFailed(
                     run=published.run, round=published.round, model=published.model.sha256, reason=reason[:500]
                 )
+            case UserEvaluated() as answer:
+                failed = EvaluationFailed(run=answer.run, round=answer.round, model=answer.model, reason=reason[:500])
             case _:
                 return
         with contextlib.suppress(ConflictingEventError):
@@ -146,7 +184,7 @@ class Evaluator:
         if run in self._base:
             return self._base[run]
         stored = await self._bus.find(event_subject(_PAYLOAD.model_construct(run=run, round=0)))
-        if stored is None or not isinstance(evaluated := stored.event.data, ModelEvaluated):
+        if stored is None or not isinstance(evaluated := stored.event.data, ModelEvaluated) or not evaluated.details:
             return None
         try:
             details = EvaluationDetails.model_validate_json(await self._bus.objects.get(evaluated.details))
@@ -183,7 +221,7 @@ class Evaluator:
             choice = choose(offered=manifest.offered)
         except (TaskTypeUnknownError, EngineUnavailableError) as error:
             raise EvaluationError(error.message, hint=error.hint) from None
-        examples, labels = task_type.decode(await self._bus.objects.get(dataset.held_out))
+        examples, labels = task_type.decode(await self._bus.objects.get(on_server(dataset.held_out)))
         if labels is None or not len(labels) or not 0 <= labels.min() <= labels.max() < len(manifest.model.classes):
             raise EvaluationError("the held-out images have no labels, or labels outside the model's classes")
         if manifest.model.classes != dataset.classes:
@@ -209,7 +247,7 @@ async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the evaluator until ``stop`` is set."""
     with temporary_folder("evaluator") as cache:
         evaluator = Evaluator(bus, cache)
-        filters = [events_of_type("run.started"), events_of_type("model.published")]
+        filters = [events_of_type(each.TYPE) for each in (RunStarted, ModelPublished, UserEvaluated)]
         # The worker counts the attempts, and the broker has no limit (max_deliver=-1). With one, a crash in the last
         # attempt would leave the model without evaluation.failed, and the run would keep waiting.
         async with bus.pull("evaluator", filters, ack_wait_s=ACK_WAIT_S, max_ack_pending=8, max_deliver=-1) as consumer:

@@ -10,7 +10,7 @@ from starlette.responses import PlainTextResponse
 from starlette.types import Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
-from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, Progress, RunStarted
+from fedbus.agents.core.schemas.events import Progress, RunStarted
 from fedbus.agents.gateway.access import GRANT, address_of, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.helpers import run_of_helper
@@ -40,7 +40,7 @@ class EventFeed:
 
     A slow reader gets events late, and progress messages that it cannot take are dropped. The feed of an unknown run
     stays open, because a browser's ``EventSource`` does not reconnect after an error. With ``?wait=0`` the status is
-    404 instead. A helper's token gets that status for every run that does not name the helper."""
+    404 instead. A helper or a site gets that status for every run that does not name it."""
 
     def __init__(self, driver: CoreDriver, stop: asyncio.Event) -> None:
         self._driver = driver
@@ -87,6 +87,9 @@ class EventFeed:
         # Ask the broker, because this gateway may not have read a new run yet.
         if grant.helper is not None:
             return await run_of_helper(self._bus, run, grant.helper) is None
+        if grant.site is not None:
+            start = await self._bus.find(filter_of(RunStarted, run=run))
+            return not (start and isinstance(it := start.event.data, RunStarted) and grant.site in it.config.sites)
         return not waits and await self._bus.find(filter_of(RunStarted, run=run)) is None
 
     async def _feed(
@@ -95,7 +98,7 @@ class EventFeed:
         queue: asyncio.Queue[str] = asyncio.Queue(CAPACITY)
         async with (
             background(self._queue_events(run, since, grant, queue)),
-            background(self._queue_progress(run, queue)),
+            background(self._queue_progress(run, grant, queue)),
             background(_write(queue, send)),
         ):
             disconnected = asyncio.create_task(_disconnected(receive))
@@ -114,18 +117,17 @@ class EventFeed:
                 if isinstance(item, CaughtUp):
                     await queue.put(f"event: caught-up\ndata: {since}\n\n")
                     continue
-                if grant.run is not None and isinstance(item.event.data, OpenRunsCheckpoint):
-                    # This event names other runs.
+                if not grant.sees(item.event.data):
                     continue
                 # The reader may request the event's objects next. The gateway must know by then which ones are secret.
                 await self._driver.reached(item.sequence, within_s=LAG_S)
                 await queue.put(f"id: {item.sequence}\ndata: {item.event.to_json().decode()}\n\n")
 
-    async def _queue_progress(self, run: str, queue: asyncio.Queue[str]) -> None:
+    async def _queue_progress(self, run: str, grant: Grant, queue: asyncio.Queue[str]) -> None:
         async with self._bus.subscribe_live(Progress, run=run) as items:
             async for progress in items:
                 # Half of the queue is reserved for events.
-                if queue.qsize() < CAPACITY // 2:
+                if queue.qsize() < CAPACITY // 2 and grant.sees(progress):
                     queue.put_nowait(f"event: progress\ndata: {progress.model_dump_json()}\n\n")
 
 

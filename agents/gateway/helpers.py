@@ -12,7 +12,7 @@ import hashlib
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeVar
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
@@ -75,13 +75,34 @@ def for_helper(handler: Handler) -> Handler:
         try:
             return await handler(request)
         except FedbusError as error:
-            # A helper repeats its message after 503, and gives up after the other two.
-            is_invalid = isinstance(error, HelperMessageError | StatementError | InvalidRequestError)
-            status = 409 if isinstance(error, ConflictingEventError) else 400 if is_invalid else 503
-            hint = f" ({error.hint})" if error.hint and status == 503 else ""
-            return PlainTextResponse(f"{error.message}{hint} [{error.code}]\n", status)
+            return error_response(error)
 
     return handled
+
+
+def error_response(error: FedbusError) -> Response:
+    """Return the response for a helper or a site. It repeats its message after 503, and gives up after 400 or 409."""
+    is_invalid = isinstance(error, HelperMessageError | StatementError | InvalidRequestError)
+    status = 409 if isinstance(error, ConflictingEventError) else 400 if is_invalid else 503
+    hint = f" ({error.hint})" if error.hint and status == 503 else ""
+    return PlainTextResponse(f"{error.message}{hint} [{error.code}]\n", status)
+
+
+async def when_changed(
+    request: Request, listed: Callable[[], BaseModel], driver: CoreDriver, stop: asyncio.Event
+) -> Response:
+    """Return a list of open runs. Wait up to ``WAIT_S`` seconds while the SHA-256 of its JSON is ``?known=``."""
+
+    async def changed() -> None:
+        while hashlib.sha256(listed().model_dump_json().encode()).hexdigest() == request.query_params.get("known"):
+            await driver.open_runs_changed.wait()
+
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(WAIT_S):
+            await run_until(stop, changed())
+    if stop.is_set():
+        return PlainTextResponse("the gateway is stopping\n", 503)
+    return Response(listed().model_dump_json(), media_type=JSON_TYPE)
 
 
 class HelperPaths:
@@ -92,21 +113,12 @@ class HelperPaths:
 
     async def runs(self, request: Request) -> Response:
         """Return the open runs that name the helper. Wait while their digest is that of ``?known=``."""
-        name, known = request.path_params["helper"], request.query_params.get("known")
+        name = request.path_params["helper"]
 
         def listed() -> HelpedRuns:
             return HelpedRuns(runs=self._driver.runs.with_helper(name)[:MAX_LISTED_RUNS])
 
-        async def changed() -> None:
-            while listed().digest == known:
-                await self._driver.open_runs_changed.wait()
-
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(WAIT_S):
-                await run_until(self._stop, changed())
-        if self._stop.is_set():
-            return PlainTextResponse("the gateway is stopping\n", 503)
-        return Response(listed().model_dump_json(), media_type=JSON_TYPE)
+        return await when_changed(request, listed, self._driver, self._stop)
 
     async def statement(self, request: Request) -> Response:
         """Publish ``helper.joined``, if the helper has signed the terms of the run."""

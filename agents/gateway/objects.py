@@ -61,7 +61,7 @@ class ObjectPaths:
     """The endpoint ``GET /objects/<sha256>``.
 
     Objects that clients may not read, such as held-out examples, get the same response as missing objects. For a token
-    for one run, these are also all objects that ``ObjectsByRun`` does not list.
+    for one run or of a site, these are also all objects that ``ObjectsByRun`` does not list.
     """
 
     def __init__(self, driver: CoreDriver) -> None:
@@ -88,7 +88,7 @@ class ObjectPaths:
             return _not_ready()
         try:
             ref = await self._find(sha256)
-            if ref is not None and ref.media_type != DOCUMENT and not grant.allows("train"):
+            if ref is not None and ref.media_type != DOCUMENT and not grant.allows("work"):
                 message = f"this token has the role {grant.role}, but train is required"
                 return refusal(AccessRefusedError("role", message))
             return await self._respond(request, ref) if ref else _missing()
@@ -101,6 +101,8 @@ class ObjectPaths:
             return PlainTextResponse("the object cannot be read\n", 502)
 
     async def _is_hidden(self, sha256: str, grant: Grant) -> bool:
+        if grant.site is not None and not await self._is_of_site(sha256, grant.site):
+            return True
         if grant.run is not None:
             async with asyncio.timeout(LAG_S):
                 if not await self._of_runs.has(grant.run, sha256):
@@ -109,6 +111,14 @@ class ObjectPaths:
             # No open run needs the object. Whether it is secret depends on finished runs.
             await self._driver.wait_for_recall()
         return bool(self._driver.runs.is_secret(sha256))
+
+    async def _is_of_site(self, sha256: str, site: str) -> bool:
+        await self._driver.wait_for_recall()
+        async with asyncio.timeout(LAG_S):
+            for run in self._driver.runs.of_sites[site][::-1]:
+                if await self._of_runs.has(run, sha256, site):
+                    return True
+        return False
 
     async def _find(self, sha256: str) -> Ref | None:
         # An edge site keeps its users' examples in local files.

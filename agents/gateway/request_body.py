@@ -18,7 +18,7 @@ MAX_BODY = 64 << 10
 
 
 class InvalidRequestError(FedbusError):
-    """A request of an administrator or a helper is invalid."""
+    """A request of an administrator, a helper or a site is invalid."""
 
     code = "order"
 
@@ -32,13 +32,13 @@ class Body(BaseModel):
 T = TypeVar("T", bound=BaseModel)
 
 
-async def read_body(request: Request, model: type[T]) -> T:
+async def read_body(request: Request, model: type[T], limit: int = MAX_BODY) -> T:
     """Parse the JSON body of a request.
 
     Raises:
-        InvalidRequestError: the content type is not JSON, or the body is invalid or has more than ``MAX_BODY`` bytes.
+        InvalidRequestError: the content type is not JSON, or the body is invalid or has more than ``limit`` bytes.
     """
-    body = await read_bytes(request, "application/json", MAX_BODY)
+    body = await read_bytes(request, "application/json", limit)
     try:
         return model.model_validate_json(body)
     except ValidationError as error:

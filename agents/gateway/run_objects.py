@@ -1,4 +1,4 @@
-"""Find out which objects a token for one run may download.
+"""Find out which objects a site, or a token for one run, may download.
 
 Objects are named by their content, and several runs can share one. So an object belongs to a run if an event of the run
 names it. The events are read from the stream on demand, which works alike for open and finished runs, and after a
@@ -41,8 +41,8 @@ class _Index:
     states: dict[str, str] = field(default_factory=dict)
     reading: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    def __contains__(self, sha256: str) -> bool:
-        return sha256 in self.digests or sha256 in self.states.values()
+    def has(self, sha256: str, site: str | None) -> bool:
+        return sha256 in self.digests or sha256 in ([self.states.get(site)] if site else self.states.values())
 
 
 class ObjectsByRun:
@@ -56,14 +56,16 @@ class ObjectsByRun:
         self._bus = bus
         self._indexes = defaultdict[str, _Index](_Index)
 
-    async def has(self, run: str, sha256: str) -> bool:
+    async def has(self, run: str, sha256: str, site: str | None = None) -> bool:
         """Return whether the object belongs to the run. If the call is cancelled, the next one continues its reading.
+
+        A ``site`` gets no state but its own.
 
         Raises:
             FedbusError: the run's manifest cannot be read.
         """
         index = self._indexes[run]
-        if sha256 in index:
+        if index.has(sha256, site):
             return True
         # Ask the broker, because a client can get a task before this gateway has read the task's event.
         newest = await self._bus.newest(events_of(run))
@@ -75,25 +77,26 @@ class ObjectsByRun:
             async with index.reading:
                 if wanted > index.through:
                     await self._read(run, index)
-        return sha256 in index
+        return index.has(sha256, site)
 
     async def _read(self, run: str, index: _Index) -> None:
         async with contextlib.aclosing(stored_events(self._bus, events_of(run), after=index.through)) as events:
             async for stored in events:
                 data = stored.event.data
-                index.digests.update(ref.sha256 for ref in await self._shared_by(data))
+                index.digests.update(ref.sha256 for ref in await self._shared_by(data) if ref)
                 if isinstance(data, TaskAssigned) and data.state is not None:
                     index.states[data.user] = data.state.sha256
                 index.through = stored.sequence
 
-    async def _shared_by(self, data: Payload) -> list[Ref]:
+    async def _shared_by(self, data: Payload) -> list[Ref | None]:
         match data:
             case RunStarted():
-                return [data.artifacts, data.base_model, *await self._files_of(data.artifacts)]
+                # The dataset is secret if it refers to held-out examples.
+                return [data.dataset, data.artifacts, data.base_model, *await self._files_of(data.artifacts)]
             case ImagesLabelled():
                 return [data.shard]
             case RoundPlanned():
-                return [data.base_model, data.spec, *filter(None, [data.server_state])]
+                return [data.base_model, data.spec, data.server_state]
             case TaskAssigned():
                 return [data.shard, data.spec]
             case ModelPublished():

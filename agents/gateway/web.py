@@ -31,9 +31,12 @@ from fedbus.agents.gateway.objects import ObjectPaths
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.request_body import Handler
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.agents.gateway.sites import SitePaths
 from fedbus.agents.gateway.websocket import ClientSocket
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
+from fedbus.bus.process.tasks import background
 
 HASHED_FOLDER = "assets"
 """The folder of files whose names contain a hash of their content, so that browsers can keep them."""
@@ -178,6 +181,8 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     objects = ObjectPaths(driver)
     feed = EventFeed(driver, stop)
     helpers = HelperPaths(driver, stop)
+    presence = SitePresence(driver)
+    sites = SitePaths(driver, presence, stop)
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
@@ -224,6 +229,9 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     def of_helper(path: str, handler: Handler, method: str = "POST") -> Route:
         return Route(f"/helpers/{{helper}}/{path}", guard("help", endpoint(for_helper(handler))), methods=[method])
 
+    def of_site(path: str, handler: Handler, method: str = "POST") -> Route:
+        return Route(f"/site/{path}", guard("site", endpoint(sites.served(handler))), methods=[method])
+
     routes = [
         *Telemetry("gateway", [source], driver.bus).routes(guard=partial(guard, "watch")),
         Route("/me", guard("watch", endpoint(me), one_run=True)),
@@ -237,6 +245,11 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         of_helper("statements", helpers.statement),
         of_helper("checks", helpers.check),
         of_helper("sums", helpers.sum),
+        Route("/sites", guard("watch", endpoint(sites.states))),
+        of_site("runs", sites.runs, "GET"),
+        of_site("summary", sites.summary),
+        of_site("joined", sites.joined),
+        of_site("evaluations", sites.evaluation),
         WebSocketRoute("/ws", ClientSocket(driver, origins).__call__),
         Route("/ws", not_upgraded),
         *package.routes(),
@@ -246,7 +259,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     ]
     headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | _transport_security(settings)
     names = own_names(settings.host, settings.hosts)
-    async with routing(driver, routes) as served:
+    async with routing(driver, routes) as served, background(presence.serve()):
         post_paths = [it.path_regex for it in served if isinstance(it, Route) and "POST" in (it.methods or ())]
         shared = CrossOrigin(Starlette(routes=served), origins, package.is_public)
         yield WithHeaders(HostGuard(shared, names, post_paths, is_open=is_open), headers, package.is_public)

@@ -278,7 +278,7 @@ async def openai_provider(
             if settings.max_cost is not None:
                 total, seen = NO_COST, set[str]()
                 for user in users:
-                    total += labeller.estimate(await load(user.shard), seen)
+                    total += labeller.estimate(await load(user.examples), seen)
                 check_limit(total, settings.max_cost, spec.model, FOR_RUNS)
 
         label = labels_from(labeller.answers, load, LabelMatcher(classes, threshold=settings.match_threshold))

@@ -116,7 +116,7 @@ def recorded_provider(path: Path | None, load: LoadImages, matcher: LabelMatcher
     answers = read_recorded(path)
 
     async def label(user: UserShard) -> UserLabels:
-        return answers.label(user.user, await load(user.shard), matcher)
+        return answers.label(user.user, await load(user.examples), matcher)
 
     # The images of these users are in memory together.
     return Provider(label, users_at_once=64)
@@ -128,7 +128,7 @@ def labels_from(
     """Return a function that gets a model's answers about a user's images, and matches them to the classes."""
 
     async def label(user: UserShard) -> UserLabels:
-        return settle(await answers(await load(user.shard)), matcher)
+        return settle(await answers(await load(user.examples)), matcher)
 
     return label
 

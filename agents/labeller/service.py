@@ -133,7 +133,7 @@ class Labeller:
             return
         try:
             async with _labelled_users(self._bus, started.run) as done:
-                if len(done) < started.users:
+                if len(done) + len(started.config.real_users) < started.users:
                     work = self._label_remaining(started, done, cause, helps=helps)
                     await (self._until_run_ends(started.run, work) if _may_wait(started) else work)
         except ApiUnavailableError as error:
@@ -174,7 +174,7 @@ class Labeller:
         if not waiting:
             return
         for user in waiting:
-            self._location.check(user.shard)
+            self._location.check(user.examples)
         async with self._provider(started, dataset) as provider:
             await provider.check_cost(waiting)
             if helps:

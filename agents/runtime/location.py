@@ -78,9 +78,9 @@ class Location:
         """Return the name of this role's durable consumer. Each location has its own, so that each reads all events."""
         return f"{role}-{self.site}" if self.site else role
 
-    def has(self, ref: Ref) -> bool:
-        """Return whether these examples belong to this location. ``check`` also looks for the file."""
-        return ref.site == self.site
+    def has(self, ref: Ref | None) -> bool:
+        """Return whether these examples belong to this location. Real users, which have none, belong to the hub."""
+        return (ref.site if ref else "") == self.site
 
     def find(self, sha256: str) -> Ref | None:
         """Return the reference to examples in the site's folder, or None if they are not there or this is the hub."""

@@ -85,7 +85,7 @@ class MetricsSettings(BaseSettings):
 
 
 class SiteSettings(BaseSettings):
-    """Settings of processes at an edge site. Each field comes from ``FEDBUS_SITE_<FIELD>``."""
+    """Settings of processes at a site. Each field comes from ``FEDBUS_SITE_<FIELD>``."""
 
     model_config = SettingsConfigDict(env_prefix="FEDBUS_SITE_", env_ignore_empty=True, frozen=True, extra="ignore")
 
@@ -93,6 +93,7 @@ class SiteSettings(BaseSettings):
         default=None,
         description="edge sites: folder written by `fedbus site prepare`. The agent then works only for this site",
     )
+    token: SecretStr | None = Field(default=None, description="token for `fedbus site join`, in place of `--token`")
     hub: SecretStr | None = Field(
         default=None,
         description="[edge sites](../guides/edge_site.md): address of the hub's broker with the login of sites; "

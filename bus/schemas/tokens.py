@@ -8,12 +8,13 @@ from __future__ import annotations
 import hashlib
 import hmac
 import secrets
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import Annotated, Literal, Self
 
 from pydantic import AwareDatetime, Field, StringConstraints, model_validator
 
-from fedbus.bus.schemas.values import Frozen, Name, Sha256, optional
+from fedbus.bus.schemas.values import Frozen, Name, Sha256, SiteName, optional
 
 _PREFIX = "fb"
 _ID_BYTES, _SECRET_BYTES = 6, 32
@@ -23,8 +24,8 @@ COMMAND_NOTE = "fedbus clients"
 
 Role = Literal["watch", "train", "admin"]
 """Roles of join tokens at the gateway. They are independent of the roles that log in to the broker."""
-TokenRole = Literal[Role, "help"]
-"""``help`` is the role of a helper of protected runs. It includes no other role, and no other role includes it."""
+TokenRole = Literal[Role, "help", "site"]
+"""``help`` is for a helper of protected runs, ``site`` for an invited site. They include no role, and none them."""
 ROLES_FOR_ONE_RUN: tuple[Role, ...] = ("watch", "train")
 TokenId = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{12}$")]
 
@@ -50,6 +51,7 @@ class TokenRecord(Frozen):
     id: TokenId
     role: TokenRole
     helper: Name | None = optional(None, "only with the role help: the name of the helper that may use the token")
+    site: SiteName | None = optional(None, "only with the role site: the name of the site that may use the token")
     run: Name | None = optional(None, "only with the roles watch and train: the only run that the token opens")
     sha256: Sha256 = Field(description="hash of the whole token; the token is random, so a slow hash is not needed")
     note: str = Field(default="", max_length=100)
@@ -59,9 +61,11 @@ class TokenRecord(Frozen):
     revoked: AwareDatetime | None = None
 
     @model_validator(mode="after")
-    def _helps_under_one_name(self) -> Self:
+    def _has_its_name(self) -> Self:
         if (self.role == "help") != (self.helper is not None):
             raise ValueError("a token has the name of a helper exactly if its role is help")
+        if (self.role == "site") != (self.site is not None):
+            raise ValueError("a token has the name of a site exactly if its role is site")
         return self
 
     @model_validator(mode="after")
@@ -88,6 +92,7 @@ def new_token(
     role: TokenRole,
     *,
     helper: str | None = None,
+    site: str | None = None,
     run: str | None = None,
     note: str = "",
     limits: TokenLimits | None = None,
@@ -104,6 +109,7 @@ def new_token(
         id=name,
         role=role,
         helper=helper,
+        site=site,
         run=run,
         sha256=digest_of(token),
         note=note,
@@ -112,6 +118,16 @@ def new_token(
         expires=expires,
     )
     return token, record
+
+
+def holder_of(site: str) -> str:
+    """Return the name that all tokens of a site have in tasks and leases, so that a new one continues its runs."""
+    return f"site-{site}"
+
+
+def invited_sites(records: Iterable[TokenRecord], now: datetime) -> dict[str, bool]:
+    """Return whether each site that was ever invited has a valid token, sorted by name."""
+    return dict(sorted((record.site, record.ended(now) is None) for record in records if record.site))
 
 
 def operators_token(password: str) -> str:

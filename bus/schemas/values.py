@@ -27,6 +27,8 @@ SHA256_PATTERN = re.compile("[0-9a-f]{64}")
 
 Name = Annotated[str, StringConstraints(pattern=f"^{NAME_PATTERN.pattern}$")]
 """The name of a run, user or client: valid as one token of a NATS subject."""
+SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}$")]
+"""At most 40 characters, because it is part of the names of users and of broker consumers, whose length is limited."""
 Sha256 = Annotated[str, StringConstraints(pattern=f"^{SHA256_PATTERN.pattern}$")]
 ObjectName = Annotated[str, StringConstraints(pattern=f"^sha256-{SHA256_PATTERN.pattern}$")]
 RoundNumber = Annotated[int, Field(ge=0, le=1_000_000)]

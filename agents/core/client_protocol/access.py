@@ -13,14 +13,16 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal, get_args
 
+from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, Progress, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.tokens import Role, TokenRecord, TokenRole, digest_of, id_of
+from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.tokens import Role, TokenRecord, TokenRole, digest_of, holder_of, id_of, invited_sites
 
 ROLES: tuple[Role, ...] = get_args(Role)
 """The roles in ascending order. Each includes the rights of those before it."""
-Required = Literal[TokenRole, "any"]
-"""The role that a request needs. ``any`` is every valid token, including those of helpers."""
+Required = Literal[TokenRole, "any", "work"]
+"""The role that a request needs. ``any`` is every valid token, and ``work`` is ``train`` or ``site``."""
 FAILURES_REMEMBERED = 10_000
 """Maximum number of IP addresses whose wrong tokens are counted. Above it, the address whose last wrong token is oldest
 is removed."""
@@ -74,13 +76,14 @@ class Grant:
     """The rights and limits of a token, shared by all its connections.
 
     Attributes:
-        name: the token's ID, or ``JOIN``, ``OPEN``, ``OPERATOR`` or ``OWN_HELPER``.
+        name: the token's ID, or a site's ``holder_of``, ``JOIN``, ``OPEN``, ``OPERATOR`` or ``OWN_HELPER``.
         max_clients: limit for ``clients``; None for no limit.
         rate_limit: limits the bytes per second that its clients send together.
         clients: number of connected clients.
         feeds: by IP address, the number of open event feeds: HTTP responses that send a run's events as they happen.
         on_end: callbacks that get the reason when the token expires or is revoked.
         helper: with the role ``help``, the only helper that the token speaks for.
+        site: with the role ``site``, the only site that the token speaks for.
         run: the only run that the token opens; None for all runs.
     """
 
@@ -93,6 +96,7 @@ class Grant:
     on_end: set[Callable[[str], None]] = field(default_factory=set)
     helper: str | None = None
     run: str | None = None
+    site: str | None = None
 
     @contextlib.contextmanager
     def notifying(self, callback: Callable[[str], None]) -> Iterator[None]:
@@ -125,13 +129,25 @@ class Grant:
         """Return whether the token's role includes ``role``. An open gateway allows everything."""
         if role in ("any", self.role) or self.name == OPEN:
             return True
-        if role == "help" or self.role == "help":
+        if role == "work":
+            return self.role == "site" or self.allows("train")
+        if role not in ROLES or self.role not in ROLES:
             return False
         return ROLES.index(self.role) >= ROLES.index(role)
 
     def opens(self, run: str) -> bool:
         """Return whether the token is for this run, or for all runs."""
         return self.run in (None, run)
+
+    def sees(self, message: Payload | Progress) -> bool:
+        """Return whether the token gets this message of a run that it may follow."""
+        if isinstance(message, OpenRunsCheckpoint):
+            # This event names other runs.
+            return self.run is None and self.site is None
+        if self.site is not None:
+            return getattr(message, "user", self.site) == self.site
+        # A site can be a helper, too.
+        return self.helper is None or not isinstance(message, UserJoined | UserEvaluated)
 
     def enter(self) -> None:
         """Count a new client.
@@ -194,8 +210,13 @@ class AccessTable:
         """
         grant = self._find(token, now, after_failures)
         if not grant.allows(role):
-            raise AccessRefusedError("role", f"this token has the role {grant.role}, but {role} is required")
+            wanted = "train" if role == "work" else role
+            raise AccessRefusedError("role", f"this token has the role {grant.role}, but {wanted} is required")
         return grant
+
+    def sites(self, now: datetime) -> dict[str, bool]:
+        """Return whether each invited site has a valid token."""
+        return invited_sites(self._records.values(), now)
 
     def update(self, records: Iterable[TokenRecord], now: datetime) -> None:
         """Replace the token records, and end the grants of tokens that are not valid any more."""
@@ -248,7 +269,10 @@ class AccessTable:
         if (ended := record.ended(now)) is not None:
             raise AccessRefusedError("token", ended)
         rate_limit = TokenBucket(record.limits.bytes_per_s)
-        grant = Grant(record.id, record.role, record.limits.clients, rate_limit, helper=record.helper, run=record.run)
+        name = holder_of(record.site) if record.site else record.id
+        grant = Grant(
+            name, record.role, record.limits.clients, rate_limit, helper=record.helper, run=record.run, site=record.site
+        )
         return self._grants.setdefault(record.id, grant)
 
     def _end(self, grant: Grant, reason: str) -> None:

@@ -67,6 +67,11 @@ class ClientSession:
         return self.grant.name if self.grant is not None else OPEN
 
     @property
+    def site(self) -> str | None:
+        """The client's site, if it has the token of one."""
+        return self.grant.site if self.grant is not None else None
+
+    @property
     def speed(self) -> float | None:
         """Speed that the client reports for its device, in GFLOP/s."""
         return self.hello.speed if self.hello is not None else None

@@ -121,7 +121,7 @@ class GatewayCore:
     def left_out(self) -> Counter[str]:
         """Return for each open run how many clients get none of its tasks, if there are any."""
         sessions = (session for _, session in self.clients)
-        closed = (self.runs.closed_to(each.is_barred_from, can_mask=each.can_mask) for each in sessions)
+        closed = (self.runs.closed_to(each) for each in sessions)
         return Counter(run for runs in closed for run in runs)
 
     @property

@@ -165,8 +165,8 @@ class Presence:
             else {lease.record.token for lease in self._pool.leases.of_client(name)}
         )
         # While a client is connected or has leases, its name is reserved for its token. Without a token, clients cannot
-        # reserve their name.
-        if tokens - {grant.name, OPEN}:
+        # reserve their name. A site's name is always its own.
+        if tokens - {grant.name, OPEN} and grant.site is None:
             raise ProtocolError("name_taken", "a client with another token has this name")
         if older is not None and self._is_another_device(older, connection, hello, now):
             raise ProtocolError("away", "a client at another address has this name and is active")

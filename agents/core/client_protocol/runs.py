@@ -9,13 +9,15 @@ in the background (``recall``). Until that is complete, only the objects that op
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
 from pydantic import TypeAdapter
 
+from fedbus.agents.core.client_protocol.absence import Attendance
+from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
 from fedbus.agents.core.rounds.settings import uses_methods
@@ -180,6 +182,8 @@ class Runs:
         sequence: stream sequence of the latest event.
         after: the gateway started to read the stream after this sequence. All runs that started up to it are finished.
         knows_all: True once finished runs have been read, too.
+        of_sites: the runs that name each site, open or finished.
+        attendance: what the sites of each open run still owe, if it has any.
     """
 
     def __init__(self) -> None:
@@ -187,6 +191,8 @@ class Runs:
         self._summaries = defaultdict[str, RunSummary](RunSummary)
         """A run's end may be read before ``recall`` adds its start. Until then, its summary is not listed."""
         self._open: dict[str, _OpenRun] = {}
+        self.of_sites = defaultdict[str, list[str]](list)
+        self.attendance: dict[str, Attendance] = {}
         self._classes: dict[str, tuple[tuple[str, ...], int]] = {}
         """The first class names of each run, and its number of classes."""
         self._secret: set[str] = set()
@@ -220,7 +226,11 @@ class Runs:
                 data.config, protection_of(data.config), classes, needs_new_clients(data.config), needed, data.artifacts
             )
             self._mark_secret(data, dataset)
-            self._keep_classes(data.run, dataset)
+            self._keep_facts(data, dataset)
+            if data.config.sites:
+                self.attendance[data.run] = Attendance(data)
+        if data.run in self.attendance:
+            self.attendance[data.run].fold(data)
         self._summaries[data.run].fold(stored)
         run = self._open.get(data.run)
         return None if run is None else self._update(run, data)
@@ -230,13 +240,15 @@ class Runs:
         data, summary = stored.event.data, self._summaries[stored.event.data.run]
         if isinstance(data, RunStarted):
             self._mark_secret(data, dataset)
-            self._keep_classes(data.run, dataset)
+            self._keep_facts(data, dataset)
         if isinstance(data, RunStarted) or 0 < summary.sequence < stored.sequence:
             summary.fold(stored)
 
-    def _keep_classes(self, run: str, dataset: RunDataset | None) -> None:
+    def _keep_facts(self, started: RunStarted, dataset: RunDataset | None) -> None:
+        for site in started.config.sites:
+            self.of_sites[site].append(started.run)
         if dataset is not None:
-            self._classes.setdefault(run, (dataset.classes[:LISTED_CLASSES], len(dataset.classes)))
+            self._classes.setdefault(started.run, (dataset.classes[:LISTED_CLASSES], len(dataset.classes)))
 
     def finish_recall(self) -> None:
         """Mark all finished runs as read."""
@@ -259,21 +271,35 @@ class Runs:
         """Return the protection of an open run, or else the strictest: a task can arrive before its run's start."""
         return self._open[name].protection if name in self._open else STRICTEST_PROTECTION
 
-    def closed_to(self, is_barred: Callable[[str], bool], *, can_mask: bool) -> list[str]:
-        """Return the open runs of which a client gets no task."""
-        return [
-            name for name, run in self._open.items() if is_barred(name) or not run.protection.admits(can_mask=can_mask)
-        ]
+    def admits(self, client: ClientSession, run: str) -> bool:
+        """Return whether a client can get tasks of a run."""
+        is_able = self.protection_of(run).admits(can_mask=client.can_mask)
+        return is_able and not client.is_barred_from(run) and self.is_for(client.site, run)
 
-    def has_nothing_for(self, is_barred: Callable[[str], bool], *, can_mask: bool) -> bool:
+    def closed_to(self, client: ClientSession) -> list[str]:
+        """Return the open runs of which a client gets no task."""
+        return [name for name in self._open if not self.admits(client, name)]
+
+    def has_nothing_for(self, client: ClientSession) -> bool:
         """Return whether a client is left out of some open run, while none of the other runs has an open round."""
-        closed = self.closed_to(is_barred, can_mask=can_mask)
+        closed = self.closed_to(client)
         others = (run for name, run in self._open.items() if name not in closed)
         return bool(closed) and not any(run.planned and not run.rounds[run.planned].over for run in others)
 
     def with_helper(self, helper: str) -> tuple[str, ...]:
         """Return the open protected runs that name this helper, oldest first."""
         return tuple(name for name, run in self._open.items() if helper in run.protection.helpers)
+
+    def with_site(self, site: str) -> tuple[str, ...]:
+        """Return the open runs that name this site, oldest first."""
+        return tuple(name for name, run in self._open.items() if site in run.config.sites)
+
+    def is_for(self, site: str | None, run: str) -> bool:
+        """Return whether a run can have tasks for this site, or with None for other clients. An unread one can."""
+        if run not in self._open:
+            return True
+        config = self._open[run].config
+        return site in config.sites if site else config.users > len(config.sites)
 
     # Secret objects
 
@@ -295,6 +321,8 @@ class Runs:
 
         The document contains the digests of the other two, with which a client could confirm a guess of their content.
         """
+        if dataset is not None and dataset.held_out is None and dataset.truth is None:
+            return
         secrets = (started.dataset, *((dataset.held_out, dataset.truth) if dataset else ()))
         self._secret.update(ref.sha256 for ref in secrets if ref is not None)
 
@@ -304,6 +332,7 @@ class Runs:
         match data:
             case RunFinished():
                 del self._open[data.run]
+                self.attendance.pop(data.run, None)
                 return (data.run,)
             case HelperJoined():
                 run.joined.setdefault(data.helper, data.signed)
@@ -436,5 +465,5 @@ def _needed_in_all_rounds(
 ) -> Iterator[Ref]:
     """Yield the objects that clients download in any round. Each round's plan names further ones."""
     yield from (started.artifacts, started.base_model)
-    yield from (user.shard for user in (dataset.users if dataset else ()))
+    yield from (user.shard for user in (dataset.users if dataset else ()) if user.shard)
     yield from (file for file in (manifest.files.values() if manifest else ()) if file is not None)

@@ -191,7 +191,9 @@ class TaskDeadlines:
 
     def timeout_s(self, key: TaskKey) -> float:
         """Return the task's timeout in seconds. It doubles each time it is exceeded, unless a client declined the
-        task."""
+        task. That of a site has none, because no other client can do it."""
+        if key[0] in self._runs.attendance:
+            return inf
         if self._declined.client_count(key):
             # Clients that cannot do the task return it immediately, so a longer timeout would help none of them.
             return self.usual_timeout_s(key)

@@ -280,7 +280,7 @@ class TaskScheduler:
         count, free_of_token = 0, dict[str, int]()
         for client, places in self._places.items():
             connection = self._clients.get(client)
-            if not connection or self._runs.has_nothing_for(connection.is_barred_from, can_mask=connection.can_mask):
+            if not connection or self._runs.has_nothing_for(connection):
                 continue
             token = connection.token
             if token not in free_of_token:
@@ -335,9 +335,7 @@ class TaskScheduler:
 
     def _takes(self, client: str, run: str) -> bool:
         connection = self._clients.get(client)
-        if connection is None or connection.is_barred_from(run):
-            return False
-        return self._runs.protection_of(run).admits(can_mask=connection.can_mask)
+        return connection is not None and self._runs.admits(connection, run)
 
     def _eligibility(self, client: str) -> Eligibility:
         takes_long = any(lease.shareable and not lease.committing for lease in self._leases.of_client(client))
@@ -357,8 +355,9 @@ class TaskScheduler:
         return Eligibility.PROVEN if self._replaceable(holders) is not None else Eligibility.NONE
 
     def _takes_task(self, client: str, task: TaskAssigned) -> bool:
-        connection = self._clients.get(client)
-        return connection is not None and task.holder in (None, connection.token) and self._takes(client, task.run)
+        if (connection := self._clients.get(client)) is None or not self._takes(client, task.run):
+            return False
+        return task.holder == connection.token if task.holder else connection.site is None
 
     def may_join(self, task: TaskAssigned, client: str, required: Eligibility) -> bool:
         """Return False if the client has the task, does not take it, or would back up a task that it declined."""
@@ -369,7 +368,9 @@ class TaskScheduler:
 
     def ranked_queue(self, run: str) -> RankedQueue:
         """Rank the waiting clients for a run's open tasks in one fetch."""
-        ranks = {client: self._rank(client) for client in self._places if self._takes(client, run)}
+        # A site gets only the tasks that name it.
+        others = (client for client in self._places if not ((it := self._clients.get(client)) and it.site))
+        ranks = {client: self._rank(client) for client in others if self._takes(client, run)}
         waiting = ((client, rank, self._places[client]) for client, rank in ranks.items() if rank is not None)
         return RankedQueue(run, waiting)
 

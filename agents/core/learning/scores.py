@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 from pydantic import BeforeValidator, Field, PlainSerializer
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures, aucs, measures_of
+from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.measures import MEASURES, Counts
@@ -81,7 +82,7 @@ In JSON, it is a list of rows, or ``{"classes": n, "cells": [[true, predicted, c
 
 
 @lru_cache(maxsize=4)
-def halves_of(examples: int) -> tuple[Indices, Indices] | None:
+def halves_of(examples: int, fewest: int = MIN_EXAMPLES) -> tuple[Indices, Indices] | None:
     """Return the indices of both halves, or None if there are too few examples.
 
     One half selects the best round, and the other measures its model. A model that was selected as the best on some
@@ -90,7 +91,7 @@ def halves_of(examples: int) -> tuple[Indices, Indices] | None:
     The halves depend only on the number of examples, so all runs with the same held-out examples share them. They
     are random, so one of them lacks a class of k examples with a chance of at most 2 in 2^k: below 1 % from 8 on.
     """
-    if examples < MIN_EXAMPLES:
+    if examples < fewest:
         return None
     # Unlike numpy's permutations, the raw numbers are the same in each version of numpy.
     order = np.argsort(np.random.PCG64(0).random_raw(examples), kind="stable")
@@ -124,6 +125,11 @@ def ranges_of(levels: tuple[str, ...]) -> tuple[str, ...]:
         if len(set(names)) == len(names):
             break
     return tuple(names)
+
+
+def scored_classes(kind: str, classes: Sequence[str]) -> int:
+    """Return the number of rows in the confusion matrix of a task type with these classes or levels."""
+    return min(MAX_RANGES, len(classes)) if traits_of(kind).quantity else len(classes)
 
 
 def range_indices(levels: Sequence[str]) -> NDArray[np.int64]:
@@ -255,7 +261,7 @@ def scores(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScore
     found = _scores(predicted, own_losses, probabilities, labels)
     if own_losses.max() < _SATURATED_LOSS:
         return found
-    return replace(_scores(predicted, own_losses, _log_odds(logits), labels), by_probability=found)
+    return replace(_scores(predicted, own_losses, log_odds(logits), labels), by_probability=found)
 
 
 def _scores(
@@ -322,7 +328,7 @@ def _softmax(
     return predicted, np.minimum(np.log(sums) - own, MAX_LOSS), values
 
 
-def _log_odds(logits: NDArray[np.float32]) -> NDArray[np.float64]:
+def log_odds(logits: NDArray[np.float32]) -> NDArray[np.float64]:
     """Return log(p / (1 - p)) of each probability p [n, classes]. It keeps their order where they round to 0 or 1."""
     values = np.where(np.isfinite(logits), logits.astype(np.float64), _LOWEST_LOGIT)
     others = np.full_like(values, -np.inf)
@@ -401,6 +407,8 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
             raise ValueError("a confusion matrix must be square and count at least one image")
         if len(classes.auc) not in (0, len(confusion)):
             raise ValueError("the details must have one AUC for each class")
+        if score.value is None or score.loss is None:
+            raise ValueError("a score with details must have an accuracy and a loss")
         error = score.mean_absolute_error
         fit = None if error is None else Fit(score.value, error)
         restored = scores_of_counts(confusion, score.loss, fit, auc=classes.auc)

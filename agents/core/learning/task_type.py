@@ -14,9 +14,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Batch, Tensor
+from fedbus.agents.core.learning.score_sums import classifier_sums
 from fedbus.agents.core.learning.scores import ModelScores, losses, scores
 from fedbus.agents.core.learning.selection import shuffled_batches
 from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 
 OUTPUT_VALUES = 1 << 24
@@ -82,6 +84,10 @@ class TaskType(ABC):
     def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
         """Return the scores of outputs [n, ...] for labels [n], n >= 1, and with enough examples those of each half."""
         return scores(self.logits(outputs), labels)
+
+    def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ScoreSums:
+        """Return the sums from which the same scores follow, also together with those of other examples."""
+        return classifier_sums(self.logits(outputs), labels)
 
     def targets(self, examples: Tensor, labels: NDArray[np.int64]) -> NDArray[np.int64]:
         """Return the targets of the loss for examples [k, ...] with these labels [k]."""

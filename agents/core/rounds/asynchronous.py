@@ -36,7 +36,14 @@ def round_state(started: RunStarted, number: int) -> RoundState:
     answers = None if config.protection is None else HelperAnswers(config.protection)
     equal_weights = config.equal_weights or answers is not None
     if (spec := config.asynchronous) is None:
-        return RoundState(started.run, number, config.quorum, equal_weights=equal_weights, answers=answers)
+        return RoundState(
+            started.run,
+            number,
+            config.quorum,
+            equal_weights=equal_weights,
+            answers=answers,
+            waits_for_all=bool(config.real_users),
+        )
     return AsynchronousRound(
         started.run,
         number,

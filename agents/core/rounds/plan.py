@@ -52,7 +52,9 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     RunStarted,
     TaskAssigned,
+    UserJoined,
 )
+from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.spelling import as_options
@@ -209,6 +211,8 @@ class RunState:
 
     def __post_init__(self) -> None:
         self._stop = StopRule(self.started.config)
+        self._real = dict.fromkeys(self.started.config.real_users, "")
+        """The real users, each with its present problem. They need no labels, and get tasks even while away."""
         self.states.are_controls = self.started.config.strategy == SCAFFOLD
         if (spec := self.started.config.asynchronous) is not None:
             self._busy = BusyUsers(spec.max_staleness)
@@ -246,6 +250,8 @@ class RunState:
         if isinstance(data, ImagesLabelled):
             if data.user not in self.labelled:
                 self.labelled[data.user] = with_task_labels(self.started, data)
+        elif isinstance(data, UserJoined) and data.user in self._real:
+            self._real[data.user] = data.reason
         elif isinstance(data, HelperJoined):
             self.budget.join(data)
         elif isinstance(data, RunFinished):
@@ -291,6 +297,9 @@ class RunState:
         number = self._current_round()
         progress = self.rounds.get(number)
         last, rounds = number - 1, self.started.config.rounds
+        if len(self._real) == len(self.users) and all(self._real.values()):
+            reasons = "; ".join(f"{user}: {reason}" for user, reason in self._real.items())
+            return self._finished_event("failed", f"nobody can take part: {reasons}", last)
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
         if is_unplanned and (last or progress is not None):
@@ -333,7 +342,7 @@ class RunState:
 
     def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
         config, budget = self.started.config, self.budget
-        if budget.awaited or any(user not in self.labelled for user in picked):
+        if budget.awaited or any(user not in self.labelled and user not in self._real for user in picked):
             return None
         users = tuple(user for user in picked if self._usable(user))
         busy = self._busy_at(number)
@@ -411,21 +420,25 @@ class RunState:
         return self._selected[number, count]
 
     def _usable(self, user: str) -> bool:
+        if user in self._real:
+            return True
         # Another program may have published ``round.planned`` before all users were labelled.
         return user in self.labelled and any(label is not None for label in self.labelled[user].labels)
 
     def _weight(self, user: str) -> int:
-        """Return the weight of the user's update: the number of labelled examples."""
+        """Return the weight of the user's update: the number of labelled examples, or the most for a real user."""
+        if user in self._real:
+            return MAX_WEIGHT
         return sum(label is not None for label in self.labelled[user].labels)
 
     def _task(self, user: str, planned: RoundPlanned, epochs: int | None) -> TaskAssigned:
-        labelled = self.labelled[user]
+        labelled = None if user in self._real else self.labelled[user]
         return TaskAssigned(
             run=self.run,
             round=planned.round,
             user=user,
-            shard=labelled.shard,
-            labels=labelled.labels,
+            shard=labelled.shard if labelled else None,
+            labels=labelled.labels if labelled else (),
             spec=planned.spec,
             seed=self._seed(user, planned.round),
             epochs=epochs,
@@ -456,15 +469,21 @@ class RunState:
 
 def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
     """Return the settings that all tasks of the planned round share."""
+    spec = round_spec(started, plan.started.round, plan.base_model, plan.learning_rate)
+    control = plan.server_state if spec.has_control else None
+    return spec.model_copy(update={"protection": plan.terms.for_clients, "control": control})
+
+
+def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate: float) -> TaskSpec:
+    """Return the settings of a round's training, without its protection and the server's control variate."""
     training, steps = started.config.training, started.config.steps
-    has_control = started.config.strategy == SCAFFOLD
     spec = TaskSpec(
         run=started.run,
-        round=plan.started.round,
+        round=number,
         artifacts=started.artifacts,
-        base_model=plan.base_model,
+        base_model=base_model,
         kind=started.config.kind,
-        learning_rate=plan.learning_rate,
+        learning_rate=learning_rate,
         epochs=training.epochs,
         augmentations=steps.augmentations,
         select=steps.select,
@@ -474,9 +493,7 @@ def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
         time_limit_s=training.time_limit_s,
         corrections=training.corrections,
         encoding=started.config.encoding,
-        protection=plan.terms.for_clients,
-        has_control=has_control,
-        control=plan.server_state if has_control else None,
+        has_control=started.config.strategy == SCAFFOLD,
         **{name: getattr(training, name) for name in LocalMethods.model_fields},
     )
     # Clients of earlier versions refuse this field, so only the tasks that they would get wrong have it.

@@ -26,7 +26,7 @@ from fedbus.agents.core.strategies.accumulators import StoringStrategy
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
-from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE
 from fedbus.bus.errors import FedbusError
 
 _SHOWN_NAMES = 6
@@ -50,7 +50,8 @@ def check_settings(config: RunConfig) -> None:
         SettingsConflictError, ProtectionConflictError: two settings contradict each other.
         FedbusError: the task type, strategy or encoding does not exist, or the strategy cannot be created.
     """
-    check_task_type(config.kind)
+    if config.kind != OWN_CODE or not config.code_digest:
+        check_task_type(config.kind)
     check_protection(config)
     if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(config.round_updates):
         raise SettingsConflictError(

@@ -117,6 +117,8 @@ class RoundState:
         equal_weights: whether every update has the weight 1.
         answers: the answers of the helpers, if the run is protected.
         rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
+        waits_for_all: whether the round has no deadline, because nobody can stand in for its users. The gateway
+            abandons the tasks of absent ones.
         tasks: users who were assigned a task.
         counted: the update of each user that counts so far.
         refused: submitted updates that do not count, by stream sequence.
@@ -159,6 +161,7 @@ class RoundState:
     equal_weights: bool = False
     answers: HelperAnswers | None = None
     rejects_outliers: bool = False
+    waits_for_all: bool = False
 
     @property
     def open(self) -> bool:
@@ -314,6 +317,8 @@ class RoundState:
             return self._fail(counted)
         if counted + len(self.excluded) >= self.plan.users:
             return self._close("all") if counted >= quorum else self._fail(counted)
+        if self.waits_for_all:
+            return None
         # The broker's clock timestamped the quorum. A local clock that is behind must not keep the round open.
         latest = max(now, self.last_time or now)
         if self.quorum_at is not None and latest >= self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s):
@@ -359,6 +364,8 @@ class RoundState:
         """Return when the passing of time may change the result of ``decide``, or None if only events can."""
         if not self.open or self.deadline is None:
             return None if self.answers is None or self.failed else self.answers.deadline
+        if self.waits_for_all:
+            return None
         if self.quorum_at is not None:
             return min(self.deadline, self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s))
         return self.deadline

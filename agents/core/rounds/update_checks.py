@@ -9,6 +9,7 @@ from fedbus.agents.core.learning.encodings import STATE_ENCODING, Buffer, encode
 from fedbus.agents.core.learning.selection import account
 from fedbus.agents.core.rounds.state import code_of
 from fedbus.agents.core.schemas.events import RejectionCode
+from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
@@ -81,6 +82,10 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
         UpdateRefusedError: ``metrics``.
     """
     config, labels = expected.config, expected.labels
+    if config.real_users and not labels:
+        if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= MAX_WEIGHT:
+            raise UpdateRefusedError("metrics", f"a real user has 1 to {MAX_WEIGHT} own examples, and no predictions")
+        return
     if metrics.own_examples:
         # The gateway cannot see these examples. It checks that there are as many as the task has labelled ones.
         labelled = sum(label is not None for label in labels)

@@ -9,14 +9,15 @@ examples, which recordings of a run omit by default.
 
 from __future__ import annotations
 
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal, Self
 
-from pydantic import AwareDatetime, Field
+from pydantic import AwareDatetime, Field, model_validator
 
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
+from fedbus.agents.core.schemas.real_users import MAX_SITES, PROBLEMS, ColumnName, Problem, SiteState, UserSums
 from fedbus.agents.core.schemas.results import (
     LARGEST_LOSS,
     Count,
@@ -50,6 +51,7 @@ from fedbus.bus.schemas.payload import (
 from fedbus.bus.schemas.values import (
     MAX_IMAGES_PER_USER,
     MAX_SIMULATED_USERS,
+    Frozen,
     Name,
     Ref,
     RefWithin,
@@ -165,6 +167,33 @@ class ImagesLabelled(Payload):
     notice: ShortText = optional("", "for the operator, if the image classifier knows only some of the classes")
 
 
+MAX_JOINS = 1_000
+"""Most ``user.joined`` of one user in a run."""
+
+
+class UserJoined(Payload):
+    """A real user, which keeps its examples, takes part in the run, or says why it cannot. Its latest event counts.
+
+    The run fails if all its users have a problem.
+    """
+
+    TYPE = "user.joined"
+    PUBLISHERS = (GATEWAY,)
+    user: UserToken = Field(description="name of the user")
+    attempt: Annotated[int, Token("1 for the user's first answer")] = Field(
+        default=1, ge=1, le=MAX_JOINS, description="number of the user's answer to the run; the gateway sets it"
+    )
+    examples: Count | None = optional(None, "number of its training examples, if its code tells that beforehand")
+    held_out: Count | None = optional(None, "the same for its held-out examples")
+    problem: Problem | None = optional(None, "why it does not take part, until its next answer")
+    column: ColumnName = optional("", "the column of the run's schema that has the problem")
+
+    @property
+    def reason(self) -> str:
+        """The problem in words, or an empty text."""
+        return PROBLEMS[self.problem] + (f" ({self.column!r})" if self.column else "") if self.problem else ""
+
+
 class HelperJoined(Payload):
     """A helper of a protected run has signed its promise. No round is planned before all helpers have joined."""
 
@@ -242,7 +271,9 @@ class TaskAssigned(UserPayload):
 
     TYPE = "task.assigned"
     PUBLISHERS = (DISPATCHER,)
-    shard: Annotated[Ref, BULK] = Field(description="safetensors object with the user's examples")
+    shard: Annotated[Ref | None, BULK] = Field(
+        description="safetensors object with the user's examples; null for a real user, whose task has no labels either"
+    )
     labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER)] = Field(
         description="class index of each example, in the order of the object; null for an example to leave out"
     )
@@ -265,8 +296,8 @@ class TaskAssigned(UserPayload):
     )
     holder: Name | None = optional(
         None,
-        "ID of the token whose client has the user's examples; only it gets the task, and the shard is a stand-in; "
-        "null: any client",
+        "ID of the token whose client has the user's examples, or site-NAME; only it gets the task, and any shard is a "
+        "stand-in; null: any client",
     )
 
 
@@ -460,6 +491,40 @@ class ModelPublished(RoundPayload):
     )
 
 
+class UserEvaluated(UserPayload):
+    """A real user has measured a round's model on its own held-out examples, or there is a reason why it has not.
+
+    The gateway answers for an absent user. When all users have an answer, the evaluator pools them.
+    """
+
+    TYPE = "user.evaluated"
+    PUBLISHERS = (GATEWAY,)
+    model: Sha256 = Field(description="SHA-256 of the evaluated model")
+    examples: Count = optional(0, "number of the user's held-out examples")
+    score: Score | None = optional(None, "score of the model on them")
+    alone: Score | None = optional(None, "score of a model that the user has trained alone for as many rounds")
+    sums: Annotated[Ref | None, Document(UserSums)] = optional(None, "JSON object (UserSums): what the evaluator pools")
+    problem: Problem | None = optional(None, "why there are no scores")
+
+
+class SiteEvaluation(Frozen):
+    """The body of ``POST /site/evaluations``. The gateway stores the sums, and adds their reference to the event."""
+
+    event: UserEvaluated
+    sums: UserSums | None = None
+
+    @model_validator(mode="after")
+    def _has_sums_or_problem(self) -> Self:
+        event, examples = self.event, sum(part.examples for part in self.sums.parts) if self.sums else 0
+        if (
+            event.sums
+            or event.examples != examples
+            or not (bool(self.sums) == bool(event.score) != bool(event.problem))
+        ):
+            raise ValueError("an evaluation has a problem, or a score with the sums of as many examples")
+        return self
+
+
 def _finite_losses(data: dict[str, Any]) -> dict[str, Any]:
     """Upgrade format 1 to 2. Format 1 has null for a loss that is not finite, format 2 has ``LARGEST_LOSS``."""
     scores = {
@@ -487,8 +552,15 @@ class ModelEvaluated(RoundPayload):
         None, "scores of the base model on each half of the held-out examples; null if there are too few"
     )
     updated_halves: Halves | None = optional(None, "the same for the evaluated model")
-    details: Ref = Field(description="JSON object: accuracy and AUC by class, and confusion matrix, of both models")
+    details: Ref | None = Field(
+        default=None,
+        description="JSON object: accuracy and AUC by class, and confusion matrix, of both models; null if the users' "
+        "own code evaluates",
+    )
     best_by: CriterionText = optional(DEFAULT_CRITERION, "criterion of the best round; a copy from the run's settings")
+    users: Annotated[tuple[Name, ...], Field(max_length=MAX_SITES)] = optional(
+        (), "the real users whose scores are pooled; only evaluations with the same ones are comparable"
+    )
 
 
 class EvaluationFailed(RoundPayload):
@@ -571,6 +643,18 @@ class PartialSumReady(Live):
         description="raw little-endian int64, one a parameter: the sum of the part's updates; set once the round is "
         "closed",
     )
+
+
+SITES_EVERY_S = 0.5
+"""Seconds between two ``SitesSeen`` of a gateway."""
+
+
+class SitesSeen(Live):
+    """A gateway lists the invited sites, and says which are connected to it. It does so twice a second."""
+
+    TYPE = "sites"
+    PUBLISHERS = (GATEWAY,)
+    sites: Annotated[tuple[SiteState, ...], Field(max_length=MAX_SITES)] = Field(description="sites with a valid token")
 
 
 class Heartbeat(Live):

@@ -21,6 +21,9 @@ Count = Annotated[int, Field(ge=0, le=LARGEST_COUNT)]
 Prediction = Annotated[int, Field(ge=-LARGEST_COUNT, le=LARGEST_COUNT)]
 Seconds = Annotated[float, Field(ge=0, le=LONGEST_S)]
 Loss = Annotated[float, Field(ge=-LARGEST_FLOAT, le=LARGEST_FLOAT)]
+MetricName = Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9 _./@-]{0,63}$")]
+MAX_METRICS = 32
+"""Most named means in an evaluation."""
 
 
 class UpdateMetrics(Frozen):
@@ -68,12 +71,16 @@ class UploadTimings(Frozen):
 
 
 class Score(ModelFigures):
-    """Quality of a model on the held-out examples."""
+    """Quality of a model on the held-out examples. Only the users' own code can leave out accuracy and loss."""
 
-    accuracy: float = Field(
-        ge=0, le=1, description="fraction of correct predictions; R² if the label is a quantity, 0 if R² is negative"
+    accuracy: float | None = Field(
+        default=None,
+        ge=0,
+        le=1,
+        description="fraction of correct predictions; R² if the label is a quantity, 0 if R² is negative",
     )
-    loss: float = Field(
+    loss: float | None = Field(
+        default=None,
         ge=0,
         description="mean cross-entropy, nats; for a quantity the mean squared error in standard deviations of the "
         "quantity",
@@ -81,9 +88,12 @@ class Score(ModelFigures):
     negative_r2: float | None = optional(
         None, "only if R² is negative: its value. Earlier versions did not record it", lt=0
     )
+    metrics: dict[MetricName, Loss] = optional(
+        {}, "further means that the users' own code reports, by name", max_length=MAX_METRICS
+    )
 
     @property
-    def value(self) -> float:
+    def value(self) -> float | None:
         """The accuracy, or R² with its sign. Tables and texts show this one."""
         return self.negative_r2 or self.accuracy
 

@@ -15,9 +15,10 @@ from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_va
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
+from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, optional
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Sha256, SiteName, optional
 
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
@@ -40,6 +41,7 @@ UNCLIPPED = "Every client can ruin the model of a run, unless the run has --clip
 CriterionText = Annotated[str, AfterValidator(lambda text: str(Criterion.parse(text)))]
 _NEVER = {0: None, "0": None}
 """How users switch off a setting that is a number."""
+_NEEDS_FILES = "a run at sites starts from a schema or from code, which are files"
 
 
 def noun_for_examples(kind: str) -> str:
@@ -518,6 +520,35 @@ class RunConfig(Frozen):
         gt=0,
         spellings=_NEVER,
     )
+    sites: tuple[SiteName, ...] = setting(
+        (),
+        "Train at these invited sites, which keep their data: all, or names with commas between them.",
+        max_length=MAX_SITES,
+        metavar="NAMES",
+        group="Sites",
+        why_no_form=_NEEDS_FILES,
+    )
+    code_digest: Sha256 | None = setting(
+        None,
+        "SHA-256 of the code with which the sites train. A site with other code refuses the run.",
+        group="Sites",
+        why_no_option="the file of the code determines it",
+    )
+    params: dict[str, bool | int | float | str] = setting(
+        {},
+        "Values for the sites' own code, which gets them as task.params.",
+        max_length=64,
+        option="--param",
+        metavar="NAME=VALUE",
+        group="Sites",
+        why_no_form=_NEEDS_FILES,
+    )
+    skip_alone: bool = setting(
+        False,
+        "Sites do not measure what they would reach alone. That halves their work.",
+        group="Sites",
+        why_no_form=_NEEDS_FILES,
+    )
 
     _switch_protection = field_validator("protection", mode="before")(switched)
 
@@ -531,6 +562,11 @@ class RunConfig(Frozen):
     def criterion(self) -> Criterion:
         """The criterion that ``best_by`` names."""
         return Criterion.parse(self.best_by)
+
+    @property
+    def real_users(self) -> tuple[str, ...]:
+        """The users who keep their examples. Only the gateway needs to know that they are sites."""
+        return self.sites
 
     @property
     def has_stop_rule(self) -> bool:

@@ -9,28 +9,41 @@ examples, which recordings omit by default.
 from __future__ import annotations
 
 from collections import Counter
-from typing import Annotated
+from typing import Annotated, Self
 
-from pydantic import Field, StringConstraints, field_validator
+from pydantic import Field, field_validator, model_validator
 
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import BULK
-from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, optional
+from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, SiteName, optional
 from fedbus.data.tables.schema import Scaling, TableSchema
 
 PartitionName = Annotated[str, Field(max_length=128)]
 """Name of the method that partitioned a dataset's examples across users."""
 CENTRAL = "central"
 """Name of the baseline that trains on the examples of all users in one place. Its recording has it as the partition."""
-SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}$")]
-"""At most 40 characters, because it is part of the names of users and of broker consumers, whose length is limited."""
+
+
+class DataAtSitesError(FedbusError):
+    """This needs examples, and the run's examples stay at its sites. `fedbus report RUN` shows the sites' scores."""
+
+    code = "data_at_sites"
+
+
+def on_server(examples: Ref | None) -> Ref:
+    """Return the reference to a user's or the held-out examples. Raise DataAtSitesError if real users keep them."""
+    if examples is None:
+        raise DataAtSitesError("the run's examples stay at its sites", hint="fedbus report RUN shows their scores")
+    return examples
 
 
 class UserShard(Frozen):
     """A user of a dataset, with a reference to the user's examples."""
 
     user: Name = Field(description="name of the user")
-    shard: Annotated[Ref, BULK] = Field(
-        description="safetensors object with the user's examples as one tensor: images, vectors or tokens"
+    shard: Annotated[Ref | None, BULK] = Field(
+        description="safetensors object with the user's examples as one tensor: images, vectors or tokens; null for a "
+        "real user, which keeps them"
     )
     clean: Annotated[Ref | None, BULK] = optional(
         None, "only for hostile users with a backdoor: the object with their images before some got the patch"
@@ -39,19 +52,25 @@ class UserShard(Frozen):
         None, "only in forked runs: the user's state in the original run, with which the first task begins"
     )
     holder: Name | None = optional(
-        None, "only if the examples stay on a device: ID of its token. The shard is then a stand-in with one example"
+        None, "only if the examples stay on a device: ID of its token, or site-NAME. Any shard is then a stand-in"
     )
+
+    @property
+    def examples(self) -> Ref:
+        """The reference to the user's examples. Raises DataAtSitesError for a real user."""
+        return on_server(self.shard)
 
 
 class RunDataset(Frozen):
     """The dataset of a run: references to the examples of all users, and to the held-out examples."""
 
     classes: tuple[ClassName, ...] = Field(
-        min_length=2, max_length=10_000, description="class names, in the order of the class indices"
+        max_length=10_000, description="class names, in the order of the class indices; none if only own code has them"
     )
     users: tuple[UserShard, ...] = Field(min_length=1, max_length=MAX_USERS, description="the users and their examples")
-    held_out: Annotated[Ref, BULK] = Field(
-        description="safetensors object with the held-out examples, like those of a user, and their int64 labels [n]"
+    held_out: Annotated[Ref | None, BULK] = Field(
+        description="safetensors object with the held-out examples, like those of a user, and their int64 labels [n]; "
+        "null if real users evaluate on their own"
     )
     truth: Ref | None = Field(
         default=None, description="JSON object: true class indices by user, for the labelling provider truth"
@@ -81,6 +100,12 @@ class RunDataset(Frozen):
             raise ValueError(f"user {repeated[0]} is named more than once")
         return users
 
+    @model_validator(mode="after")
+    def _has_classes(self) -> Self:
+        if len(self.classes) < 2 and (self.classes or self.held_out):
+            raise ValueError("classes: a dataset has at least 2")
+        return self
+
     @property
     def states(self) -> dict[str, Ref]:
         """The states that users begin with, by user. Only the dataset of a forked run has any."""
@@ -89,7 +114,7 @@ class RunDataset(Frozen):
     @property
     def has_sites(self) -> bool:
         """Whether users of edge sites take part."""
-        return any(user.shard.site for user in self.users)
+        return any(user.shard and user.shard.site for user in self.users)
 
 
 class SiteUsers(Frozen):

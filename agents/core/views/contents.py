@@ -50,7 +50,9 @@ def contents_of(started: RunStarted) -> RunContents:
     config, protection = started.config, started.config.protection
     return RunContents(
         **vars(traits_of(config.kind)),
-        predictions=started.simulated is None or started.simulated.has_predictions,
+        labels=not config.real_users,
+        held_out=not config.real_users,
+        predictions=not config.real_users and (started.simulated is None or started.simulated.has_predictions),
         user_figures=protection is None,
         budget=protection is not None,
         helpers=protection.helpers if protection else (),

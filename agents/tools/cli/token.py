@@ -22,7 +22,7 @@ from fedbus.bus.schemas.tokens import ROLES_FOR_ONE_RUN, TokenLimits, TokenRecor
 app = typer.Typer(
     no_args_is_help=True, help="Create, list and revoke tokens for watching, training, administration and helpers."
 )
-ROLES: tuple[TokenRole, ...] = get_args(TokenRole)
+ROLES: tuple[TokenRole, ...] = tuple(role for role in get_args(TokenRole) if role != "site")
 _DURATION = re.compile(r"(\d{1,6})([smhd])")
 _SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
@@ -48,6 +48,8 @@ def parse_role(text: str) -> TokenRole:
     for role in ROLES:
         if role == text:
             return role
+    if text == "site":
+        raise typer.BadParameter("fedbus site invite NAME creates the token of a site")
     raise typer.BadParameter(f"{text!r} is not one of {', '.join(ROLES)}")
 
 
@@ -167,6 +169,8 @@ def _how_to_use(token: str, record: TokenRecord) -> list[str]:
 
 def _limits(record: TokenRecord) -> str:
     limits, text = record.limits, f", helper {record.helper}" if record.helper else ""
+    if record.site is not None:
+        text += f", site {record.site}"
     if record.run is not None:
         text += f", only run {record.run}"
     if limits.clients is not None:

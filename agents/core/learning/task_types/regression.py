@@ -14,6 +14,7 @@ from dataclasses import replace
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL, cells_of
 from fedbus.agents.core.learning.scores import (
     MAX_LOSS,
     Fit,
@@ -23,6 +24,8 @@ from fedbus.agents.core.learning.scores import (
     scores_of_halves,
 )
 from fedbus.agents.core.learning.task_types.vectors import Vectors
+from fedbus.agents.core.schemas.measures import MEAN_ERROR
+from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
 from fedbus.artifacts.quantities import standardised_estimates, standardised_levels
@@ -72,22 +75,38 @@ class Regression(Vectors):
         errors, true = self._errors(outputs, labels), self._levels[labels].astype(np.float64)
         count = self._ranges[-1] + 1
         cells = self._ranges[labels] * count + self._ranges[self.predictions(outputs)]
-        whole = self._score(errors, true)
-        assert whole.mean_absolute_error is not None
         return replace(
             scores_of_counts(
                 np.bincount(cells, minlength=count**2).reshape(count, count).tolist(),
-                whole.loss,
-                Fit(whole.value, whole.mean_absolute_error),
+                float((errors**2).mean()),
+                self._fit(errors, true),
             ),
             halves=scores_of_halves(lambda half: self._score(errors[half], true[half]), len(labels)),
         )
 
+    def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ScoreSums:
+        """Return the means of errors and labels, and the numbers of examples by true and estimated range."""
+        errors, true = self._errors(outputs, labels), self._levels[labels].astype(np.float64)
+        values = {
+            "loss": errors**2,
+            MEAN_ERROR.key: np.abs(errors) * self._deviation,
+            LABEL: true,
+            SQUARED_LABEL: true**2,
+        }
+        return ScoreSums(
+            examples=len(labels),
+            means={name: float(each.mean()) for name, each in values.items()},
+            cells=cells_of(self._ranges[labels], self._ranges[self.predictions(outputs)]),
+        )
+
     def _score(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> Score:
+        return self._fit(errors, true).score(float((errors**2).mean()))
+
+    def _fit(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> Fit:
         loss, variance = float((errors**2).mean()), float(true.var())
         # The variance of equal labels can be a rounding error above 0.
         r2 = 1 - loss / variance if np.ptp(true) > 0 else float(loss == 0)
-        return Fit(r2, float(np.abs(errors).mean()) * self._deviation).score(loss)
+        return Fit(r2, float(np.abs(errors).mean()) * self._deviation)
 
     def _errors(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
         errors = standardised_estimates(outputs, self._levels) - self._levels[labels]

@@ -1,0 +1,102 @@
+"""Decide when a run goes on without a site.
+
+Rounds and evaluations of real users have no deadline, because nobody else can do their work. The gateway *excuses* a
+site instead: it abandons the site's task, or answers for it that there are no scores. It does so only if the other
+sites have reached the quorum, and the site is revoked, has reported a problem, or has been away for the run's deadline.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+
+from fedbus.agents.core.rounds.plan import quorum_of
+from fedbus.agents.core.schemas.events import (
+    ModelPublished,
+    RoundPlanned,
+    RunStarted,
+    TaskAssigned,
+    UpdateRejected,
+    UpdateSubmitted,
+    UserEvaluated,
+    UserJoined,
+)
+from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem
+from fedbus.bus.schemas.payload import Payload
+
+EXCUSED = "excused"
+"""The ``attempt`` of the rejection that abandons the task of an excused site."""
+WhyAbsent = Callable[[str, float], Problem | None]
+"""Returns whether a site is revoked, or has been away for so many seconds."""
+
+
+@dataclass
+class _Awaited:
+    """The sites that owe an update or an evaluation, and how many of those the quorum still needs."""
+
+    needed: int
+    sites: set[str] = field(default_factory=set)
+
+    def arrived(self, site: str) -> None:
+        self.needed -= site in self.sites
+        self.sites.discard(site)
+
+
+class Attendance:
+    """What the sites of one open run still owe."""
+
+    def __init__(self, started: RunStarted) -> None:
+        self._run, self._config = started.run, started.config
+        self._problems: dict[str, Problem | None] = {}
+        self._plan: RoundPlanned | None = None
+        self._updates = _Awaited(0)
+        self._scores: dict[tuple[int, str], _Awaited] = {}
+        """By round and model, oldest first."""
+        self._await_scores(0, started.base_model.sha256)
+
+    def _await_scores(self, number: int, model: str) -> None:
+        sites = self._config.sites
+        self._scores[number, model] = _Awaited(quorum_of(self._config.quorum.fraction, len(sites)), set(sites))
+
+    def fold(self, data: Payload) -> None:
+        """Apply the run's next event."""
+        match data:
+            case UserJoined():
+                self._problems[data.user] = data.problem
+            case RoundPlanned():
+                self._plan, self._updates = data, _Awaited(data.quorum)
+            case TaskAssigned() if data.user in self._config.sites:
+                self._updates.sites.add(data.user)
+            case UpdateSubmitted() if self._plan and data.round == self._plan.round:
+                self._updates.arrived(data.user)
+            case UpdateRejected(code="refused") if self._plan and data.round == self._plan.round:
+                self._updates.sites.discard(data.user)
+            case ModelPublished():
+                self._await_scores(data.round, data.model.sha256)
+            case UserEvaluated() if awaited := self._scores.get((data.round, data.model)):
+                awaited.arrived(data.user)
+                if not awaited.sites:
+                    del self._scores[data.round, data.model]
+
+    def excuses(self, why_absent: WhyAbsent) -> Iterator[UpdateRejected | UserEvaluated]:
+        """Yield the events to publish now, in this order."""
+
+        def excused(awaited: _Awaited, deadline_s: float) -> Iterator[tuple[str, Problem]]:
+            for site in sorted(awaited.sites) if awaited.needed <= 0 else ():
+                if problem := self._problems.get(site) or why_absent(site, deadline_s):
+                    yield site, problem
+
+        for (number, model), awaited in self._scores.items():
+            for site, problem in excused(awaited, self._config.quorum.deadline_s):
+                yield UserEvaluated(run=self._run, round=number, user=site, model=model, problem=problem)
+        if (plan := self._plan) is not None:
+            for site, problem in excused(self._updates, plan.deadline_s):
+                yield UpdateRejected(
+                    run=self._run,
+                    round=plan.round,
+                    user=site,
+                    attempt=EXCUSED,
+                    code="refused",
+                    reason=PROBLEMS[problem],
+                    client=site,
+                )

@@ -1,0 +1,159 @@
+"""Reduce a real user's results to sums, and compute scores from the sums of several users.
+
+Pooled scores equal those on the joined examples. Only the AUC is approximate, because it comes from histograms.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.learning.scores import (
+    MAX_DENSE_CLASSES,
+    Fit,
+    Indices,
+    ModelScores,
+    log_odds,
+    losses,
+    scores_of_counts,
+)
+from fedbus.agents.core.schemas.criterion import CRITERIA
+from fedbus.agents.core.schemas.measures import MEAN_ERROR
+from fedbus.agents.core.schemas.real_users import BINS, ScoreSums, UserSums
+from fedbus.agents.core.schemas.results import Halves, Score
+
+LABEL, SQUARED_LABEL = "label", "squared_label"
+"""Names of the means of a standardised quantity and of its square, from which R² follows."""
+_EDGES = np.sinh(np.linspace(-6, 6, BINS - 1)) / 8
+"""Limits of the bins, in log-odds above those of a guess. They are narrow near 0, where an untrained model is."""
+
+
+def cells_of(true: Indices, predicted: Indices) -> tuple[tuple[int, int, int], ...]:
+    """Return the confusion matrix as in ``ScoreSums``. It is sorted, so it does not show the order of the examples."""
+    counts = Counter(zip(true.tolist(), predicted.tolist(), strict=True))
+    return tuple((*cell, count) for cell, count in sorted(counts.items()))
+
+
+def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
+    """Return the sums of logits [n, classes] for labels [n], n >= 1."""
+    classes, bins = logits.shape[1], []
+    if classes <= MAX_DENSE_CLASSES:
+        for label, column in enumerate(_EDGES.searchsorted(log_odds(logits) + math.log(classes - 1)).T):
+            own, others = (np.bincount(column[of], minlength=BINS) for of in (labels == label, labels != label))
+            bins += [(label, int(at), int(own[at]), int(others[at])) for at in np.flatnonzero(own + others)]
+    return ScoreSums(
+        examples=len(labels),
+        means={"loss": float(losses(logits, labels).mean())},
+        cells=cells_of(labels, np.where(np.isfinite(logits), logits, -np.inf).argmax(axis=1)),
+        bins=tuple(bins),
+    )
+
+
+def fits_classes(sums: UserSums, classes: int) -> bool:
+    """Return whether the sums name no other classes than so many."""
+    return all(
+        all(max(cell[:2]) < classes for cell in part.cells) and all(entry[0] < classes for entry in part.bins)
+        for part in sums.parts
+    )
+
+
+class _Total:
+    """The sum of several ``ScoreSums``. A measure counts only if all of them have it."""
+
+    def __init__(self) -> None:
+        self.examples = 0
+        self._sums: dict[str, float] = {}
+        self._cells = Counter[tuple[int, int]]()
+        self._bins = defaultdict[int, NDArray[np.float64]](lambda: np.zeros((2, BINS)))
+
+    def add(self, part: ScoreSums) -> None:
+        names = [name for name in part.means if not self.examples or name in self._sums]
+        self._sums = {name: self._sums.get(name, 0.0) + part.examples * part.means[name] for name in sorted(names)}
+        self.examples += part.examples
+        for true, predicted, count in part.cells:
+            self._cells[true, predicted] += count
+        for label, at, own, others in part.bins:
+            self._bins[label][:, at] += own, others
+
+    @property
+    def means(self) -> dict[str, float]:
+        return {name: total / self.examples for name, total in self._sums.items()}
+
+    def scores(self, classes: int) -> ModelScores | None:
+        """Return the scores by class, or None if a part has no confusion matrix."""
+        means = self.means
+        if self._cells.total() != self.examples or "loss" not in means:
+            return None
+        confusion, loss = [[0] * classes for _ in range(classes)], max(0.0, means["loss"])
+        for (true, predicted), count in self._cells.items():
+            confusion[true][predicted] = count
+        if means.keys() >= {LABEL, SQUARED_LABEL, MEAN_ERROR.key}:
+            variance = means[SQUARED_LABEL] - means[LABEL] ** 2
+            r2 = 1 - loss / variance if variance > 1e-12 else float(loss == 0)
+            return scores_of_counts(confusion, loss, Fit(r2, max(0.0, means[MEAN_ERROR.key])))
+        return scores_of_counts(confusion, loss, auc=list(map(self._auc, range(classes))) if self._bins else ())
+
+    def _auc(self, label: int) -> float | None:
+        own, others = self._bins[label]
+        pairs = own.sum() * others.sum()
+        return min(1.0, float((own * (others.cumsum() - others / 2)).sum() / pairs)) if pairs else None
+
+
+class PooledSums:
+    """The sums of several users. The last digits of means depend on the order in which they are added.
+
+    Args:
+        classes: the number of classes in the confusion matrices.
+    """
+
+    def __init__(self, classes: int, users: Iterable[UserSums] = ()) -> None:
+        self._classes, self._all, self._halves = classes, _Total(), (_Total(), _Total())
+        for sums in users:
+            self.add(sums)
+
+    def add(self, sums: UserSums) -> None:
+        """Add the sums of one user, which have passed ``fits_classes``."""
+        for part, half in zip(sums.parts, self._halves, strict=False):
+            self._all.add(part)
+            if len(sums.parts) == len(self._halves):
+                half.add(part)
+
+    @property
+    def examples(self) -> int:
+        """The number of examples so far."""
+        return self._all.examples
+
+    def scores(self) -> ModelScores | None:
+        """Return the scores by class, with halves if all users have them. Return None if a user has only means."""
+        whole = self._all.scores(self._classes)
+        selection, report = (half.scores(self._classes) for half in self._halves)
+        if not (whole and selection and report and selection.examples + report.examples == whole.examples):
+            return whole
+        measures = selection.by_class.measures, report.by_class.measures
+        return replace(
+            whole,
+            halves=Halves(selection=selection.score, report=report.score),
+            measures_of_halves=measures,
+            report_half=measures[1] if whole.fit is None and self._classes <= MAX_DENSE_CLASSES else None,
+        )
+
+    def score(self) -> Score:
+        """Return the score on all examples.
+
+        A named mean, such as ``accuracy``, is that measure if it is in its range.
+        """
+        if (scores := self._all.scores(self._classes)) is not None:
+            return scores.score
+        means = self._all.means
+        known: dict[str, Any] = {
+            name: means.pop(name)
+            for name in CRITERIA
+            if 0 <= means.get(name, -1) <= (math.inf if name == "loss" else 1)
+        }
+        return Score(**known, metrics=means)

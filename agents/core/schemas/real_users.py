@@ -1,0 +1,112 @@
+"""The values that real users send. A real user, such as a site, keeps its examples, and the server never has them.
+
+A real user explains a problem only with a code from this module, because the text of an error can quote its data.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal, Self
+
+from pydantic import FailFast, Field, StringConstraints, model_validator
+
+from fedbus.agents.core.schemas.results import MAX_METRICS, Count, Loss, MetricName
+from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, optional
+
+MAX_SITES = 500
+"""Most sites of a run, and of a coordinator."""
+MAX_WEIGHT = 1_000_000
+"""Largest weight of a real user's update. A user with more examples trains on all, and counts as so many."""
+MAX_CELLS = 100_000
+"""Most cells of a confusion matrix that are not 0."""
+MAX_SITE_BYTES = 4 << 20
+"""Largest summary of a site's data, and largest evaluation."""
+BINS = 128
+"""Bins of the histograms from which the AUC is computed."""
+
+Problem = Literal[
+    "missing_column",
+    "unreadable_column",
+    "other_unit",
+    "unknown_class",
+    "unfit_data",
+    "other_code",
+    "code_failed",
+    "code_timeout",
+    "wrong_shape",
+    "not_finite",
+    "unprotected",
+    "other_run",
+    "failed",
+    "away",
+    "revoked",
+    "kept",
+    "too_few",
+    "no_evaluate",
+]
+PROBLEMS: dict[Problem, str] = {
+    "missing_column": "its table lacks a column",
+    "unreadable_column": "a column of its table has another type",
+    "other_unit": "a column of its table has another unit",
+    "unknown_class": "it has a class that the run lacks",
+    "unfit_data": "its data do not fit the model",
+    "other_code": "it has other code than the run",
+    "code_failed": "its code raised an error",
+    "code_timeout": "its code exceeded the time limit",
+    "wrong_shape": "its code returned a result of the wrong form",
+    "not_finite": "its result has a NaN or an infinity",
+    "unprotected": "it demands more protection than the run has",
+    "other_run": "it takes part only in another run",
+    "failed": "it has an error, which only its own log shows",
+    "away": "it is not connected",
+    "revoked": "its invitation is revoked",
+    "kept": "it keeps its scores to itself",
+    "too_few": "it has too few held-out examples to share scores",
+    "no_evaluate": "its code has no function evaluate",
+}
+"""Why a real user does not train, or sends no scores. Each sentence follows the user's name and a colon."""
+ColumnName = Annotated[str, StringConstraints(max_length=200)]
+
+
+class ScoreSums(Frozen):
+    """The results of a model on some held-out examples, in a form that can be added to those of other users."""
+
+    examples: Count = Field(ge=1, description="number of the examples")
+    means: dict[MetricName, Loss] = Field(max_length=MAX_METRICS, description="means over them, such as the loss")
+    cells: Annotated[tuple[tuple[Count, Count, Count], ...], Field(max_length=MAX_CELLS), FailFast()] = optional(
+        (), "the confusion matrix without its zeros: true class, predicted class, count"
+    )
+    bins: Annotated[tuple[tuple[Count, Count, Count, Count], ...], Field(max_length=MAX_CELLS), FailFast()] = optional(
+        (), "histograms of each class's log-odds: class, bin, examples of the class, other examples"
+    )
+
+    @model_validator(mode="after")
+    def _adds_up(self) -> Self:
+        if self.cells and sum(cell[2] for cell in self.cells) != self.examples:
+            raise ValueError("the confusion matrix has another number of examples")
+        if any(entry[1] >= BINS for entry in self.bins):
+            raise ValueError(f"a histogram has {BINS} bins")
+        return self
+
+
+class UserSums(Frozen):
+    """The results of a model on all held-out examples of a real user."""
+
+    parts: tuple[ScoreSums, ...] = Field(
+        min_length=1, max_length=2, description="the selection half and the report half, or all examples as one part"
+    )
+
+
+class SiteState(Frozen):
+    """What the gateways know about an invited site. ``GET /sites`` lists these."""
+
+    site: Name = Field(description="name of the site")
+    state: Literal["connected", "away", "revoked"] = Field(description="revoked: it has no valid token")
+    summary: Ref | None = Field(default=None, description="JSON object: the counts and sums of its data")
+
+
+class SiteRuns(Frozen):
+    """The response to ``GET /site/runs``."""
+
+    site: Name = Field(description="name of the site, from its token")
+    runs: tuple[Name, ...] = Field(max_length=400, description="the open runs that name the site, oldest first")
+    summary: Sha256 | None = Field(default=None, description="SHA-256 of the site's summary that the gateway has")

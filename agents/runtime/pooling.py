@@ -1,0 +1,56 @@
+"""Pool the evaluations of real users into that of a model, for the evaluator, for simulations and for replays."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedbus.agents.core.learning.score_sums import PooledSums
+from fedbus.agents.core.learning.scores import details_of, evaluation_of, scored_classes
+from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, UserEvaluated
+from fedbus.agents.core.schemas.real_users import PROBLEMS, UserSums
+from fedbus.bus.interface import Objects, put_document
+
+
+async def pooled_evaluation(
+    objects: Objects,
+    started: RunStarted,
+    classes: tuple[str, ...],
+    of_base: Sequence[UserEvaluated],
+    answers: Sequence[UserEvaluated],
+) -> ModelEvaluated | EvaluationFailed:
+    """Return the evaluation of a round, and store its details. The order of the answers does not matter.
+
+    Args:
+        classes: those of the run's dataset.
+        of_base, answers: the event of each real user of the run, for round 0 and for this round.
+
+    Raises:
+        ObjectMissingError, ObjectCorruptError: a user's sums are lost.
+    """
+    run, config, number, model = started.run, started.config, answers[0].round, answers[0].model
+    base, updated = (PooledSums(scored_classes(config.kind, classes)) for _ in range(2))
+    for pool, events, which in ((updated, answers, ""), (base, of_base, " of the base model")):
+        ordered = sorted(events, key=lambda event: event.user)
+        for ref in filter(None, (event.sums for event in ordered)):
+            pool.add(UserSums.model_validate_json(await objects.get(ref)))
+        if not pool.examples:
+            why = "; ".join(f"{event.user}: {PROBLEMS[event.problem]}" for event in ordered if event.problem)
+            return EvaluationFailed(run=run, round=number, model=model, reason=f"no scores{which}: {why}"[:500])
+    users = tuple(sorted(event.user for event in answers if event.sums))
+    if (before := base.scores()) and (after := updated.scores()):
+        details = await put_document(objects, details_of(classes, before, after))
+        event = evaluation_of(run, number, model, before, after, details, best_by=config.best_by, classes=classes)
+        return event.model_copy(update={"users": users})
+    score = updated.score()
+    # The code of a language model reports no accuracy. A target has to keep its measure.
+    uses_loss = config.criterion.value(score) is None and score.loss is not None and config.stop_at is None
+    return ModelEvaluated(
+        run=run,
+        round=number,
+        model=model,
+        images=updated.examples,
+        base=base.score(),
+        updated=score,
+        best_by="loss" if uses_loss else config.best_by,
+        users=users,
+    )

@@ -1,0 +1,33 @@
+"""Describe a model that only the users' own code knows: the names, shapes and first values of its tensors."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from fedbus.artifacts.manifest import MAX_NAME_LENGTH, ArtifactFile, ArtifactManifest, TrainableTensor
+from fedbus.artifacts.model_specs import ManifestPart
+from fedbus.artifacts.task_type_names import OWN_CODE
+
+
+class CodeTensor(TrainableTensor):
+    """A tensor with the name of its type in numpy. Runs compute in float32, and exports convert it back."""
+
+    dtype: Annotated[str, Field(pattern=r"^(bool|u?int(8|16|32|64)|float(16|32|64))$")] = "float32"
+
+
+class CodeManifest(ManifestPart):
+    """The manifest of a run with the task type `code`. Its only file has the role `trainable`."""
+
+    version: Literal[1] = 1
+    name: Annotated[str, Field(max_length=MAX_NAME_LENGTH)]
+    kind: Literal["code"] = "code"
+    trainable: tuple[CodeTensor, ...]
+    trainable_count: Annotated[int, Field(gt=0)]
+    files: dict[str, ArtifactFile]
+
+
+def parse_manifest(kind: str, content: bytes) -> ArtifactManifest | CodeManifest:
+    """Return the manifest of a run with this task type. Raise ValidationError if it is malformed."""
+    return (CodeManifest if kind == OWN_CODE else ArtifactManifest).model_validate_json(content)
