@@ -134,7 +134,9 @@ class ClientObjects:
         part = path.with_name(f"{path.name}.{secrets.token_hex(4)}.part")
         try:
             attempt = 0
-            while True:
+            if (pushed := self._memory.get(ref.sha256)) is not None:
+                part.write_bytes(pushed)
+            while pushed is None:
                 size_before = _size(part)
                 try:
                     await self._download(ref, part)

@@ -30,6 +30,7 @@ from fedbus.agents.core.privacy.client_uploads import RoundUploads, TaskUpload, 
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
+from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -176,7 +177,7 @@ class EngineTrainer(_BaseTrainer):
         check_task_type(spec.kind)
         manifest, engine = await self._open(spec)
         task_type = open_task_type(spec.kind, manifest.model)
-        examples, _ = task_type.decode(await self._objects.get(task.shard))
+        examples, _ = task_type.decode(await self._objects.get(on_server(task.shard)))
         content = await self._objects.get(spec.base_model)
         if len(content) % 4:
             raise MalformedObjectError(f"the base model has {len(content)} bytes, not whole float32 values")

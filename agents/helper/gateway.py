@@ -138,20 +138,25 @@ class Gateway:
 
 @contextlib.asynccontextmanager
 async def connected(address: Address, name: str) -> AsyncIterator[Gateway]:
-    """Yield the gateway for the helper ``name``. Redirections are not followed.
+    """Yield the gateway for the helper ``name``. Raises as ``http_client`` does."""
+    async with http_client(address) as http:
+        yield Gateway(http, name)
+
+
+def http_client(address: Address) -> httpx.AsyncClient:
+    """Return the HTTP client of a helper or a site. Redirections are not followed.
 
     Raises:
         AuthorityUnusableError: the file of the certificate authority cannot be read.
     """
-    async with httpx.AsyncClient(
+    return httpx.AsyncClient(
         base_url=address.url,
         # Responses are never unpacked, because a small compressed one can fill the memory.
         headers=address.headers | {"Accept-Encoding": "identity"},
         verify=address.http_tls(),
         trust_env=uses_proxy(address.url),
         timeout=SILENCE_S,
-    ) as http:
-        yield Gateway(http, name)
+    )
 
 
 async def _beginning(response: httpx.Response, size: int) -> bytes:

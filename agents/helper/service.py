@@ -25,7 +25,7 @@ MAX_REFUSALS = 6
 log = logging.getLogger(__name__)
 
 
-class _Retries:
+class Retries:
     """Logs failures and waits after them."""
 
     def __init__(self, run: str | None = None) -> None:
@@ -73,7 +73,7 @@ class Helper:
             raise_first(failures)
 
     async def _find_runs(self, group: asyncio.TaskGroup) -> None:
-        retries, refusals = _Retries(), 0
+        retries, refusals = Retries(), 0
         while True:
             address, known = self._find(), None
             url = without_login(address.url)
@@ -110,7 +110,7 @@ class Helper:
             group.create_task(self._follow(group, run))
 
     async def _follow(self, group: asyncio.TaskGroup, run: str) -> None:
-        retries = _Retries(run)
+        retries = Retries(run)
         while True:
             try:
                 async with connected(self._find(), self._folder.name) as gateway:

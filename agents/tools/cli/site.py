@@ -1,128 +1,88 @@
-"""``fedbus site``: edge sites, which keep their users' examples and send updates to the hub, the main fedbus."""
+"""``fedbus site``: invite, list and revoke sites, which keep their data and train for a coordinator."""
 
 from __future__ import annotations
 
-import asyncio
-import logging
-from contextlib import AbstractAsyncContextManager
-from pathlib import Path
+import os
+from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
-from pydantic import TypeAdapter, ValidationError
 
-from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.run_dataset import SiteName
-from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE, dashboard_url, shared_connection
-from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
-from fedbus.agents.runtime.run_control.data_defaults import UserExamples
-from fedbus.agents.runtime.run_control.data_notices import describe_unused
-from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.runtime.run_control.site_setup import make_site
-from fedbus.agents.runtime.settings import SiteSettings, variable
-from fedbus.agents.tools.cli.command_groups import spelled
-from fedbus.agents.tools.cli.console import console, print_notice
-from fedbus.agents.tools.cli.interruption import until_interrupted
-from fedbus.agents.tools.cli.options import option_of
-from fedbus.agents.tools.cli.serve import DashboardPort, given_clients
-from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Threads
-from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
-from fedbus.agents.tools.system.chromium import check_clients
-from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_system import System
-from fedbus.agents.tools.system.site import running_site
-from fedbus.bus.process.logs import configure
-from fedbus.bus.process.tasks import background
-from fedbus.data.dataset import load_dataset
-from fedbus.data.partition import partition
+from fedbus.agents.core.schemas.real_users import MAX_SITES
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.machine import is_this_machine
+from fedbus.agents.runtime.run_control.site_lookup import site_states
+from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.cli import edge_site
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.site_join import join
+from fedbus.bus.client import Bus
+from fedbus.bus.schemas.tokens import invited_sites, new_token
 
-app = typer.Typer(
-    help="Run an edge site, which keeps its users' examples and sends updates to the hub, the main fedbus.",
-    no_args_is_help=True,
-)
-log = logging.getLogger(__name__)
-
-
-def _checked_name(name: str) -> str:
-    try:
-        return TypeAdapter(SiteName).validate_python(name)
-    except ValidationError:
-        raise typer.BadParameter(
-            "a site name has 1 to 40 letters, digits, '-' and '_', and begins with a letter or digit"
-        ) from None
+app = typer.Typer(help="Train at sites, such as hospitals, which keep their data.", no_args_is_help=True)
 
 
 @app.command()
-def prepare(
-    dataset: Annotated[Path, typer.Argument(help="Dataset folder, written by fedbus data prepare.")],
-    name: Annotated[
-        str, typer.Option("--name", callback=_checked_name, help="Name of the site. It must be unique at the hub.")
-    ],
-    out: Annotated[Path, typer.Option("--out", "-o", help="Folder for the site's data. It stays at the site.")],
-    users: Annotated[
-        int, typer.Option("--users", min=1, max=100_000, help="Number of users to partition the examples across.")
-    ] = 10,
-    examples: Annotated[int, option_of("images_per_user")] = all_settings()["images_per_user"].default,
-    scheme: Annotated[str, option_of("sources.partition")] = RunSources.partition,
-    seed: Annotated[int, option_of("seed", help="Random seed. The same seed gives the same result.")] = 0,
-) -> None:
-    """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
-    loaded = load_dataset(dataset)
-    owned = partition(loaded, users, examples, scheme, seed=seed)
-    site = make_site(name, loaded, owned, out)
-    counts = f"{number_of(len(site.users), 'users')} with {number_of(site.examples, 'examples')} in all"
-    console.print(f"{name}: {counts}, which stay in {out}", soft_wrap=True)
-    if site.unused:
-        print_notice(spelled(describe_unused(loaded, owned, UserExamples(users, examples, scheme), "The site")))
-    console.print(f"copy {out / SITE_FILE} to the hub, and start a run there with --site {SITE_FILE}", soft_wrap=True)
+@asynchronous
+async def invite(names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of the sites.")]) -> None:
+    """Create a token for each site, and print the command with which it joins.
 
-
-@app.command()
-def up(
-    folder: Annotated[Path, typer.Argument(help="Folder of the site, written by fedbus site prepare.")],
-    hub: Annotated[
-        str,
-        typer.Option(
-            envvar=variable(SiteSettings, "hub"),
-            show_default=False,
-            help="Address of the hub, including the login. To print it, run fedbus env site at the hub.",
-        ),
-    ],
-    port: DashboardPort = DEFAULT_GATEWAY_PORT,
-    host: DashboardHost = "127.0.0.1",
-    clients: Clients = "none",
-    threads: Threads = None,
-) -> None:
-    """Run an edge site until Ctrl-C: its connection to the hub, a labeller and a gateway.
-
-    Clients that are started in the site's folder find its gateway.
+    A site that was invited before gets a new token. Its old one is revoked, and its runs go on.
     """
-    mix = given_clients(clients)
-    check_clients(mix)
-    configure("site")
-    # The site's labeller publishes the labels of an open run as soon as it has joined.
-    print_notice(SEEN_BY_SITES)
-    store = folder / DEFAULT_STORE
-    system = running_site(
-        folder,
-        hub,
-        store,
-        store / "logs",
-        gateway_port=port,
-        host=host,
-        agreed=shared_connection(store),
-        say=log.warning,
-    )
-    asyncio.run(until_interrupted(_up(system, mix, threads)))
+    sites = [*dict.fromkeys(edge_site.checked_name(it) for name in names for it in name.split(",") if it)]
+    if "all" in sites:
+        raise typer.BadParameter("no site can be named all, because --sites all means every site")
+    known = read_connection()
+    url = (os.environ.get("FEDBUS_GATEWAY_URL") or (known and known.gateway_url) or DEFAULT_GATEWAY_URL).rstrip("/")
+    async with connected("token", writes=True) as bus:
+        invited = invited_sites(await bus.tokens.all(), datetime.now(UTC))
+        if len({*sites, *(site for site, is_valid in invited.items() if is_valid)}) > MAX_SITES:
+            raise WrongUsageError(f"a coordinator has at most {MAX_SITES} sites", hint="fedbus site revoke NAME")
+        for site in sites:
+            token, record = new_token("site", site=site)
+            # The new token comes first, so that no round goes on without the site because it has none.
+            await bus.tokens.put(record)
+            await _revoke(bus, site, but=record.id)
+            typer.echo(f"# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
+            typer.echo(f"fedbus site join {url} --token {token} --data FILE")
+    errors.print("Send each site its line privately. A token cannot be shown again.", soft_wrap=True)
+    if is_this_machine(url):
+        errors.print("Sites on other machines need your HTTPS address in it (FEDBUS_GATEWAY_URL).", soft_wrap=True)
 
 
-async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None) -> None:
-    async with running as system:
-        system.connection.write(system.store)
-        console.print(f"dashboard  {dashboard_url(system.connection.env())}", soft_wrap=True)
-        console.print(f"joined the hub; logs    {system.logs}   Stop with Ctrl-C.", soft_wrap=True)
-        # Keep running if all these clients fail, because others can join.
-        system.start_clients(mix, threads=threads, needed=False)
-        async with background(StartedClients(mix, system.logs).report_failures(print_notice)):
-            await asyncio.Event().wait()
+app.command()(join)
+
+
+@app.command("list")
+@asynchronous
+async def list_sites() -> None:
+    """List the invited sites, and show which of them are connected."""
+    async with connected("cli") as bus:
+        states = await site_states(bus)
+    table = plain_table(("site", "state", "summary of its data"))
+    for each in states:
+        table.add_row(each.site, each.state, "received" if each.summary else "none")
+    console.print(table if states else "no sites; invite some with: fedbus site invite NAME...")
+
+
+@app.command()
+@asynchronous
+async def revoke(name: Annotated[str, typer.Argument(help="Name of the site.")]) -> None:
+    """Shut a site out within two seconds. A run goes on if its quorum allows, and else waits for a new invitation."""
+    async with connected("token", writes=True) as bus:
+        if name not in invited_sites(await bus.tokens.all(), datetime.now(UTC)):
+            raise WrongUsageError(f"there is no site {name!r}", hint="fedbus site list")
+        await _revoke(bus, name)
+    console.print(f"{name} is revoked; to let it in again: fedbus site invite {name}")
+
+
+async def _revoke(bus: Bus, site: str, *, but: str = "") -> None:
+    for record in await bus.tokens.all():
+        if record.site == site and record.revoked is None and record.id != but:
+            await bus.tokens.revoke(record.id)
+
+
+for _command in (edge_site.prepare, edge_site.up):
+    app.command(rich_help_panel="Edge sites, which join replaces")(_command)

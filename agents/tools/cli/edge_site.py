@@ -1,0 +1,123 @@
+"""``fedbus site prepare`` and ``up``: edge sites, which run their own broker beside the hub, the main fedbus."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from pydantic import TypeAdapter, ValidationError
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE, dashboard_url, shared_connection
+from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
+from fedbus.agents.runtime.run_control.data_defaults import UserExamples
+from fedbus.agents.runtime.run_control.data_notices import describe_unused
+from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.runtime.run_control.site_setup import make_site
+from fedbus.agents.runtime.settings import SiteSettings, variable
+from fedbus.agents.tools.cli.command_groups import spelled
+from fedbus.agents.tools.cli.console import console, print_notice
+from fedbus.agents.tools.cli.interruption import until_interrupted
+from fedbus.agents.tools.cli.options import option_of
+from fedbus.agents.tools.cli.serve import DashboardPort, given_clients
+from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Threads
+from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
+from fedbus.agents.tools.system.chromium import check_clients
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_system import System
+from fedbus.agents.tools.system.site import running_site
+from fedbus.bus.process.logs import configure
+from fedbus.bus.process.tasks import background
+from fedbus.bus.schemas.values import SiteName
+from fedbus.data.dataset import load_dataset
+from fedbus.data.partition import partition
+
+log = logging.getLogger(__name__)
+
+
+def checked_name(name: str) -> str:
+    """Return the name of a site, or raise ``typer.BadParameter``."""
+    try:
+        return TypeAdapter(SiteName).validate_python(name)
+    except ValidationError:
+        raise typer.BadParameter(
+            "a site name has 1 to 40 letters, digits, '-' and '_', and begins with a letter or digit"
+        ) from None
+
+
+def prepare(
+    dataset: Annotated[Path, typer.Argument(help="Dataset folder, written by fedbus data prepare.")],
+    name: Annotated[
+        str, typer.Option("--name", callback=checked_name, help="Name of the site. It must be unique at the hub.")
+    ],
+    out: Annotated[Path, typer.Option("--out", "-o", help="Folder for the site's data. It stays at the site.")],
+    users: Annotated[
+        int, typer.Option("--users", min=1, max=100_000, help="Number of users to partition the examples across.")
+    ] = 10,
+    examples: Annotated[int, option_of("images_per_user")] = all_settings()["images_per_user"].default,
+    scheme: Annotated[str, option_of("sources.partition")] = RunSources.partition,
+    seed: Annotated[int, option_of("seed", help="Random seed. The same seed gives the same result.")] = 0,
+) -> None:
+    """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
+    loaded = load_dataset(dataset)
+    owned = partition(loaded, users, examples, scheme, seed=seed)
+    site = make_site(name, loaded, owned, out)
+    counts = f"{number_of(len(site.users), 'users')} with {number_of(site.examples, 'examples')} in all"
+    console.print(f"{name}: {counts}, which stay in {out}", soft_wrap=True)
+    if site.unused:
+        print_notice(spelled(describe_unused(loaded, owned, UserExamples(users, examples, scheme), "The site")))
+    console.print(f"copy {out / SITE_FILE} to the hub, and start a run there with --site {SITE_FILE}", soft_wrap=True)
+
+
+def up(
+    folder: Annotated[Path, typer.Argument(help="Folder of the site, written by fedbus site prepare.")],
+    hub: Annotated[
+        str,
+        typer.Option(
+            envvar=variable(SiteSettings, "hub"),
+            show_default=False,
+            help="Address of the hub, including the login. To print it, run fedbus env site at the hub.",
+        ),
+    ],
+    port: DashboardPort = DEFAULT_GATEWAY_PORT,
+    host: DashboardHost = "127.0.0.1",
+    clients: Clients = "none",
+    threads: Threads = None,
+) -> None:
+    """Run an edge site until Ctrl-C: its connection to the hub, a labeller and a gateway.
+
+    Clients that are started in the site's folder find its gateway.
+    """
+    mix = given_clients(clients)
+    check_clients(mix)
+    configure("site")
+    # The site's labeller publishes the labels of an open run as soon as it has joined.
+    print_notice(SEEN_BY_SITES)
+    store = folder / DEFAULT_STORE
+    system = running_site(
+        folder,
+        hub,
+        store,
+        store / "logs",
+        gateway_port=port,
+        host=host,
+        agreed=shared_connection(store),
+        say=log.warning,
+    )
+    asyncio.run(until_interrupted(_up(system, mix, threads)))
+
+
+async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None) -> None:
+    async with running as system:
+        system.connection.write(system.store)
+        console.print(f"dashboard  {dashboard_url(system.connection.env())}", soft_wrap=True)
+        console.print(f"joined the hub; logs    {system.logs}   Stop with Ctrl-C.", soft_wrap=True)
+        # Keep running if all these clients fail, because others can join.
+        system.start_clients(mix, threads=threads, needed=False)
+        async with background(StartedClients(mix, system.logs).report_failures(print_notice)):
+            await asyncio.Event().wait()

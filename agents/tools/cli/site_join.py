@@ -1,0 +1,130 @@
+"""``fedbus site join``: run a site until Ctrl-C."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Coroutine
+from pathlib import Path
+from typing import Annotated, Any
+from urllib.parse import urlsplit
+
+import typer
+
+from fedbus.agents.client.settings import ClientSettings, read_demands
+from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.crash_points import check_crash_points
+from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.settings import SiteSettings, variable
+from fedbus.agents.tools.cli.console import errors
+from fedbus.agents.tools.sites.learner import MIN_COUNT, SiteSetup
+from fedbus.bus.process.logs import escaped
+from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
+from fedbus.bus.schemas.subjects import valid_token
+from fedbus.bus.schemas.tokens import id_of
+
+
+def join(
+    data: Annotated[
+        Path, typer.Option("--data", exists=True, help="The site's table, photos or texts, which stay here.")
+    ],
+    gateway: Annotated[str, typer.Argument(metavar="URL", help="HTTPS address of the coordinator.")] = "",
+    token: Annotated[
+        str, typer.Option("--token", envvar=variable(SiteSettings, "token"), help="Token of the invitation.")
+    ] = "",
+    show: Annotated[
+        bool, typer.Option("--show", help="Print the summary of the data that it would send, and end.")
+    ] = False,
+    held_out: Annotated[
+        Path | None, typer.Option("--held-out", exists=True, help="Data for evaluation. Default: a fifth of --data.")
+    ] = None,
+    without: Annotated[
+        list[str] | None, typer.Option("--without", metavar="COLUMN", help="Neither describe nor train on this column.")
+    ] = None,
+    code: Annotated[
+        str | None, typer.Option("--code", help="Train only with this Python file, or flower:FOLDER.")
+    ] = None,
+    python: Annotated[
+        Path | None, typer.Option("--python", help="Interpreter for --code. It needs only numpy.")
+    ] = None,
+    run: Annotated[str | None, typer.Option("--run", help="Take part only in this run, and end after it.")] = None,
+    min_count: Annotated[
+        int,
+        typer.Option("--min-count", min=1, help="Fewest examples behind a sum or category. Scores need twice as many."),
+    ] = MIN_COUNT,
+    keep_scores: Annotated[bool, typer.Option("--keep-scores", help="Send no scores, and only print them.")] = False,
+    helpers: Annotated[
+        list[str] | None,
+        typer.Option("--helper", metavar="NAME:KEY", help="Take part only in runs that this helper masks."),
+    ] = None,
+    out: Annotated[
+        Path, typer.Option("--out", "-o", file_okay=False, help="Folder for models and sent.jsonl.")
+    ] = Path(),
+) -> None:
+    """Take part in a coordinator's runs until Ctrl-C, with data that never leave this machine."""
+    # Imported here, because the other commands of sites need no engine and no reader of files.
+    from fedbus.agents.tools.sites.opening import first_summary, open_learner
+    from fedbus.agents.tools.sites.service import serve_site
+
+    if python and not code:
+        raise typer.BadParameter("--python is the interpreter of --code")
+    address = None if show else _address(gateway, token.strip())
+    demands = read_demands(helpers=helpers)
+    policy = ClientPolicy(
+        demands.require_protection, demands.pins, demands.min_noise, demands.min_users, demands.max_epsilon
+    )
+    _print_logs()
+    check_crash_points()
+    setup = SiteSetup(data, held_out, tuple(without or ()), code, python, min_count, keep_scores)
+    summary = first_summary(setup)
+    if address is None:
+        typer.echo(summary or "Your own code reads the data, so the site sends no summary of them.")
+        errors.print(
+            "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
+            f"round, and {'no scores' if keep_scores else 'sums of its scores'} (docs/guides/sites.md).",
+            soft_wrap=True,
+        )
+        return
+    only_run = run and valid_token(run)
+    asyncio.run(
+        _until_signal(serve_site(address, setup, out, open_learner, summary=summary, policy=policy, only_run=only_run))
+    )
+
+
+def _address(url: str, token: str) -> Address:
+    try:
+        parts = urlsplit(url)
+        is_safe = parts.port != 0 and (
+            parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname or ""))
+        )
+    except ValueError:
+        is_safe = False
+    if not is_safe or not parts.hostname:
+        raise typer.BadParameter(
+            "name the coordinator as in https://fl.example; plain HTTP works only on this machine, because others on "
+            "the network could read the token and the updates"
+        )
+    if not (id_of(token) and token.isascii() and token.isprintable()):
+        raise typer.BadParameter("--token takes the token of your invitation, which begins with fb_")
+    return Address(parts._replace(query="", fragment="").geturl().rstrip("/"), token, ClientSettings().ca)
+
+
+class _Lines(logging.Formatter):
+    """Writes the time and the message. Texts of the coordinator cannot control the terminal."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return "\n".join(map(escaped, super().format(record).splitlines()))
+
+
+def _print_logs() -> None:
+    handler = logging.StreamHandler()
+    handler.setFormatter(_Lines("%(asctime)s  %(message)s", "%H:%M:%S"))
+    logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
+    logging.getLogger("fedbus.agents.tools.sites").setLevel(logging.INFO)
+
+
+async def _until_signal(work: Coroutine[Any, Any, None]) -> None:
+    stop = asyncio.Event()
+    with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
+        await run_until(stop, work)

@@ -1,0 +1,1 @@
+"""A site, which trains and evaluates on data that never leave it: ``fedbus site join``."""

@@ -1,0 +1,130 @@
+"""Define what a site brings to its runs, and the interface of the objects that train on its data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.real_users import Problem, UserSums
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.artifacts.code_manifest import CodeManifest
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.values import Ref
+
+Vector = NDArray[np.float32]
+MIN_COUNT = 10
+"""Default of ``SiteSetup.min_count``."""
+
+
+class SiteProblemError(FedbusError):
+    """A site cannot take part in a run. Correct what the message names, and start `fedbus site join` again.
+
+    The message stays at the site. The coordinator learns only the kind of the problem.
+
+    Attributes:
+        column: the column of the run's schema that has the problem. It leaves the site too.
+    """
+
+    code = "site_problem"
+
+    def __init__(self, problem: Problem, message: str, *, hint: str = "", column: str = "") -> None:
+        super().__init__(message, hint=hint)
+        self.problem, self.column = problem, column
+
+
+@dataclass(frozen=True)
+class SiteSetup:
+    """The choices of a site.
+
+    Attributes:
+        held_out: its data for evaluation. By default, it holds out a fifth of ``data``.
+        without: columns that it neither describes nor trains on.
+        code: its own code: a Python file, or ``flower:FOLDER``.
+        python: the interpreter of that code. By default, that of fedbus.
+        min_count: fewest examples behind a number that it sends. Scores need twice as many, for their two halves.
+        keeps_scores: whether it sends no scores at all.
+    """
+
+    data: Path
+    held_out: Path | None = None
+    without: tuple[str, ...] = ()
+    code: str | None = None
+    python: Path | None = None
+    min_count: int = MIN_COUNT
+    keeps_scores: bool = False
+
+
+@dataclass(frozen=True)
+class SiteRun:
+    """A run as one of its sites sees it.
+
+    Attributes:
+        folder: a private folder for this site and run. It survives a restart, and is deleted after the run.
+        file_of: returns a local file with an object of the run. It can wait for a download.
+        check: raises an error if the site stops. Slow work calls it at least every second.
+    """
+
+    site: str
+    started: RunStarted
+    dataset: RunDataset
+    manifest: ArtifactManifest | CodeManifest
+    folder: Path
+    file_of: Callable[[Ref], Path]
+    check: Callable[[], None] = lambda: None
+
+
+@dataclass(frozen=True)
+class LocalTask:
+    """One call of a learner.
+
+    Attributes:
+        spec: the settings of the round. The base model is evaluated as round 0.
+        check: raises an error if the result is not needed any more. Slow work calls it at least every second.
+        state: what the site's previous training returned. With ``spec.has_control``, it is raw float32.
+        control: the server's control variate, unless it is all zeros.
+    """
+
+    spec: TaskSpec
+    seed: int
+    check: Callable[[], None]
+    state: bytes | None = None
+    control: Vector | None = None
+
+
+class Trained(NamedTuple):
+    """The trained minus the given parameters, the number of examples, and the new state if there is one."""
+
+    delta: Vector
+    examples: int
+    state: bytes | None = None
+
+
+class Learner(Protocol):
+    """Trains and evaluates on a site's data. One thread at a time calls it, and its parameters can be read-only maps.
+
+    A result depends only on the arguments, and not on earlier calls. All methods can raise ``SiteProblemError``.
+    """
+
+    @property
+    def sizes(self) -> tuple[int | None, int | None]:
+        """The numbers of training examples and of held-out ones, as far as they are known beforehand."""
+
+    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+        """Train on all training examples."""
+
+    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+        """Return the results on the held-out examples, or else ``too_few`` or ``no_evaluate``."""
+
+    def save(self, parameters: Vector, folder: Path) -> None:
+        """Add files in the learner's own format, if it has one, to the folder of the exported model."""
+
+    def close(self) -> None:
+        """End its processes."""
