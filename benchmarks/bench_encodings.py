@@ -84,7 +84,7 @@ def run(encoding: str, rounds: int, users: int) -> Outcome:
         model = updated
     engine.begin(model, None)
     outputs = engine.predict(engine.features(kind.inputs(held_out.images)))
-    return Outcome(size, first, kind.scores(outputs, held_out.labels).score.accuracy)
+    return Outcome(size, first, kind.scores(outputs, held_out.labels).score.value_and_loss[0])
 
 
 def main() -> None:

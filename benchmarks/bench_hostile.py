@@ -142,7 +142,7 @@ def accuracy(model: Vector) -> float:
     held_out = load_dataset(DEFAULT_HELD_OUT_DATA)
     engine.begin(model, None)
     outputs = engine.predict(engine.features(kind.inputs(held_out.images)))
-    return kind.scores(outputs, held_out.labels).score.accuracy
+    return kind.scores(outputs, held_out.labels).score.value_and_loss[0]
 
 
 def next_model(model: Vector, updates: Sequence[Vector], multiple: float | None) -> Vector:

@@ -18,6 +18,8 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UpdateRejected,
     UpdateSubmitted,
+    UserEvaluated,
+    UserJoined,
 )
 
 __all__ = [
@@ -38,4 +40,6 @@ __all__ = [
     "TaskAssigned",
     "UpdateRejected",
     "UpdateSubmitted",
+    "UserEvaluated",
+    "UserJoined",
 ]

@@ -68,7 +68,7 @@ class Recording:
     def _note_details(self, *, every_round: bool) -> None:
         """Give the view the results by class of all rounds, or of those whose events lack the means over them."""
         for number, data in self.view.evaluations.items():
-            content = self._recorded.objects.get(data.details.sha256)
+            content = data.details and self._recorded.objects.get(data.details.sha256)
             if content and number not in self.view.by_class and (every_round or data.updated.recall is None):
                 self.view.note_details(number, EvaluationDetails.model_validate_json(content))
 
@@ -76,7 +76,8 @@ class Recording:
     def _details(self) -> EvaluationDetails | None:
         """The confusion matrices of the newest evaluation."""
         newest = self.view.newest_evaluation
-        return EvaluationDetails.model_validate_json(self._recorded.objects[newest.details.sha256]) if newest else None
+        ref = newest.details if newest else None
+        return EvaluationDetails.model_validate_json(self._recorded.objects[ref.sha256]) if ref else None
 
     def replay(self) -> Replay:
         """Replay this recording, as ``fedbus.replay`` does."""

@@ -15,6 +15,7 @@ from PIL import Image
 from fedbus.agents.core.learning.interfaces import Copies
 from fedbus.agents.core.learning.task_types.image_classification import ImageClassification
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.predictions import (
@@ -85,6 +86,8 @@ async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
     """Return the photos for the best trained model, or for the nearest one whose predictions are known."""
     if not (has := contents_of(started)).images:
         return Photos(missing="the run has no images")
+    if not has.labels:
+        return Photos(missing="the users keep their photos")
     if not has.user_figures:
         return Photos(missing="a protected run reports no predictions")
     models = await find_models(bus, started)
@@ -123,7 +126,7 @@ async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared],
     shown = [each for group in groups.values() for each in group[:MAX_PHOTOS]]
     step = next((each for each in shown if each.outcome != "lost" and _has_trained_copies(each, before, spec)), None)
     photos, correction, budget = dict[Compared, Photo](), None, MAX_READ_BYTES
-    for shard in dict.fromkeys(each.task.shard for each in shown):
+    for shard in dict.fromkeys(on_server(each.task.shard) for each in shown):
         if shard.size > budget:
             continue
         budget -= shard.size

@@ -38,8 +38,9 @@ from fedbus.agents.core.schemas.protection import (
     OWN_HELPER,
     ProtectionSpec,
 )
-from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
@@ -98,12 +99,14 @@ async def audit_user(
         UpdateUnknownError: the round has no model, or no update of the user.
         ObjectMissingError: updates or examples were not recorded, or have been deleted.
     """
+    if not contents_of(started).labels:
+        raise AuditRefusedError(f"the users of {started.run} keep their examples", hint=_ONLY_SIMULATED_HINT)
     if noise is not None and started.config.protection is not None:
         raise AuditRefusedError(f"{started.run} is protected, so its sums have their noise", hint="omit --noise")
     manifest = await read_document(bus, started.artifacts, ArtifactManifest)
     _check_model(manifest)
     dataset = await asyncio.to_thread(RunDataset.model_validate_json, await bus.objects.get(started.dataset))
-    at_sites = {each.user for each in dataset.users if each.shard.site}
+    at_sites = {each.user for each in dataset.users if each.examples.site}
     if user in at_sites:
         raise AuditRefusedError(
             f"{user} is a user of an edge site, whose examples stay there", hint=_ONLY_SIMULATED_HINT
@@ -119,7 +122,7 @@ async def audit_user(
         message = f"{user or 'every user'} trained on own examples or with an own function in round {state.round}"
         raise AuditRefusedError(message, hint=_ONLY_SIMULATED_HINT)
     reader = _Reader(bus, started, manifest, state, updates[user], list(simulated.values()))
-    evidence = await reader.evidence(dataset.held_out, DEFAULT_NOISE if noise is None else noise)
+    evidence = await reader.evidence(on_server(dataset.held_out), DEFAULT_NOISE if noise is None else noise)
     return await asyncio.to_thread(audit_of, evidence)
 
 
@@ -194,7 +197,7 @@ class _Reader:
         assert stored is not None, "an update counts only after its task"
         task = stored.event.data
         assert isinstance(task, TaskAssigned)
-        spec, images = await read_document(self.bus, task.spec, TaskSpec), await self._images(task.shard)
+        spec, images = await read_document(self.bus, task.spec, TaskSpec), await self._images(on_server(task.shard))
         most = max(2, min(MAX_SCORED_IMAGES, MAX_SCORED_VALUES // images[0].size))
         labels = {at: label for at, label in enumerate(task.labels) if label is not None}
         scored = list(labels)[:most]

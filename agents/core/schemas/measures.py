@@ -52,6 +52,10 @@ class Measure:
         """Whether values are shown as percentages, and changes in percentage points."""
         return self.unit == "percent"
 
+    def of(self, model: ModelFigures | None) -> float | None:
+        """Return its value for a model, or None if the model has none."""
+        return model.measures().get(self) if model else None
+
     def text(self, value: float | None, missing: str = "") -> str:
         """Format a value, such as "74.2%" or "0.742". In the unit of the label, it has three significant digits."""
         if value is None:
@@ -115,13 +119,24 @@ class ModelFigures(Frozen):
 
     @property
     def value(self) -> Value:
-        """The value of ``metric``."""
+        """The accuracy or R²."""
         return self.accuracy
 
     @property
     def metric(self) -> Measure:
-        """The main measure, for readers that do not know the task type: accuracy or R²."""
-        return ACCURACY if self.mean_absolute_error is None else R2
+        """The main measure, for readers that do not know the task type: accuracy or R².
+
+        If the users' own code reports no accuracy, it is the loss, or else the first of ``measures``.
+        """
+        return next(iter(self.measures()), ACCURACY)
+
+    def measures(self) -> dict[Measure, float]:
+        """Return the known measures with their values. The named means of a subclass with ``metrics`` come last."""
+        values = {ACCURACY if self.mean_absolute_error is None else R2: self.value}
+        values |= {each: getattr(self, key) for key, each in MEASURES.items() if each is not ACCURACY}
+        for name, value in sorted(getattr(self, "metrics", {}).items()):
+            values[Measure(name, "plain", needs=None, is_criterion=False, key=f"metrics.{name}")] = value
+        return {each: value for each, value in values.items() if value is not None}
 
     def figures(self) -> dict[str, Any]:
         """Return the fields of ``ModelFigures``. R² has its sign."""
@@ -129,8 +144,7 @@ class ModelFigures(Frozen):
 
     def side_measures(self) -> dict[Measure, float]:
         """Return the known measures that are not criteria, such as the mean error. Texts show them before the loss."""
-        values = {each: getattr(self, key) for key, each in MEASURES.items() if not each.is_criterion}
-        return {each: value for each, value in values.items() if value is not None}
+        return {each: value for each, value in self.measures().items() if not each.is_criterion}
 
 
 MEASURES = {
@@ -140,6 +154,6 @@ MEASURES = {
     if isinstance(each, Measure)
 }
 """All measures by their keys."""
-ACCURACY, MEAN_ERROR = MEASURES["accuracy"], MEASURES["mean_absolute_error"]
+ACCURACY, LOSS, MEAN_ERROR = MEASURES["accuracy"], MEASURES["loss"], MEASURES["mean_absolute_error"]
 R2 = Measure("R²", "plain", needs="quantity", key="r2")
 """Takes the place of the accuracy for a quantity."""

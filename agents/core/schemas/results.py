@@ -97,6 +97,13 @@ class Score(ModelFigures):
         """The accuracy, or R² with its sign. Tables and texts show this one."""
         return self.negative_r2 or self.accuracy
 
+    @property
+    def value_and_loss(self) -> tuple[float, float]:
+        """``value`` and the loss of a model that fedbus has evaluated itself, which always has both."""
+        assert self.value is not None
+        assert self.loss is not None
+        return self.value, self.loss
+
 
 class Halves(Frozen):
     """Quality of a model on two fixed halves of the held-out examples, which are the same for all rounds."""

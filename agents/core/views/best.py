@@ -27,12 +27,14 @@ class ScoredRound(NamedTuple):
 
     Texts for people show ``score``, like for any other round, so that they have one accuracy for each model.
     ``halves`` has the scores on each half of the examples, if they are known. ``criterion`` is that of the run.
+    ``users`` are the real users whose examples gave the score, if they are known.
     """
 
     round: int
     score: Score
     halves: Halves | None = None
     criterion: Criterion = Criterion()
+    users: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -65,6 +67,13 @@ def choice_note(best: int, merits: Mapping[int, float]) -> str:
     return ", chosen on half of them" if max(merits.values()) > merits[best] else ""
 
 
+def comparable_rounds(scored: Iterable[ScoredRound]) -> list[ScoredRound]:
+    """Return the rounds that were measured on the same examples as the newest one."""
+    rounds = list(scored)
+    users = max(rounds, key=lambda entry: entry.round).users if rounds else ()
+    return [entry for entry in rounds if entry.users == users]
+
+
 def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
     """Return the round with the best value of its criterion, or None without any score.
 
@@ -72,8 +81,10 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
     the best, training has not helped, and reports must show that.
 
     If a round lacks the scores on the halves, all examples decide, and the result has no ``halves``.
+
+    Only ``comparable_rounds`` compete. None is the best if the users' own code does not report the criterion.
     """
-    rounds = list(scored)
+    rounds = [it for it in comparable_rounds(scored) if not it.users or it.criterion.value(it.score) is not None]
     if not all(entry.halves for entry in rounds):
         rounds = [entry._replace(halves=None) for entry in rounds]
     return min(rounds, key=_order, default=None)
@@ -81,20 +92,20 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
 def _order(entry: ScoredRound) -> tuple[float, float, int]:
     score = entry.halves.selection if entry.halves else entry.score
-    return -entry.criterion.merit(score), score.loss, entry.round
+    return -entry.criterion.merit(score), score.loss or 0.0, entry.round
 
 
 def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
-    """Return the base model and the evaluated round."""
+    """Return the base model and the evaluated round. Only the event of round 0 names the base model's users."""
     criterion = Criterion.parse(evaluated.best_by)
     return (
-        ScoredRound(0, evaluated.base, evaluated.base_halves, criterion),
-        ScoredRound(evaluated.round, evaluated.updated, evaluated.updated_halves, criterion),
+        ScoredRound(0, evaluated.base, evaluated.base_halves, criterion, () if evaluated.round else evaluated.users),
+        ScoredRound(evaluated.round, evaluated.updated, evaluated.updated_halves, criterion, evaluated.users),
     )
 
 
 Contenders = tuple[ScoredRound, ...]
-"""The evaluated rounds of a run that can still be its best one: at most two."""
+"""The evaluated rounds of a run that can still be its best one: at most two for each set of real users, and the newest."""
 
 
 def contenders_with(evaluated: ModelEvaluated, before: Contenders) -> Contenders:
@@ -103,6 +114,14 @@ def contenders_with(evaluated: ModelEvaluated, before: Contenders) -> Contenders
     Evaluations may come in any order and more than once.
     """
     rounds = [*rounds_in(evaluated), *before]
+    if not evaluated.users:
+        return _leading(rounds)
+    others = (entry for entry in before if entry.users != evaluated.users)
+    same = [entry for entry in rounds if entry.users == evaluated.users]
+    return *others, *_leading(same), max(same, key=lambda entry: entry.round)
+
+
+def _leading(rounds: list[ScoredRound]) -> Contenders:
     # If a later evaluation has no halves, the best round on all examples counts.
     on_all = min(rounds, key=lambda entry: _order(entry._replace(halves=None)))
     if not all(entry.halves for entry in rounds):

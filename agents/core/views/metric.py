@@ -60,14 +60,21 @@ def means_text(model: ModelFigures) -> str:
     return ", ".join(MEASURES[key].named(value) for key in CLASS_MEASURES if (value := getattr(model, key)) is not None)
 
 
-def further_criterion(criterion: Criterion, kind: str, accuracy: float, recall: float | None) -> Criterion | None:
+def measures_text(model: ModelFigures) -> str:
+    """Return all measures of a model, such as "loss 2.310, perplexity 10.074"."""
+    return ", ".join(measure.named(value) for measure, value in model.measures().items())
+
+
+def further_criterion(
+    criterion: Criterion, kind: str, accuracy: float | None, recall: float | None
+) -> Criterion | None:
     """Return what to show beside a model's accuracy and loss, given its accuracy and its mean recall.
 
     That is the run's criterion, or else the mean recall if the accuracy hides classes on which the model fails.
     """
     if criterion.needs_classes:
         return criterion
-    is_hiding = traits_of(kind).named_classes and recall is not None and accuracy - recall >= HIDDEN_GAP
+    is_hiding = traits_of(kind).named_classes and recall is not None and (accuracy or 0) - recall >= HIDDEN_GAP
     return Criterion("recall") if is_hiding else None
 
 

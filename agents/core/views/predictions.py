@@ -49,7 +49,9 @@ def predictions_of(events: Sequence[Payload], model: str, hostile: Collection[st
     tasks = {
         data.user: data
         for data in events
-        if isinstance(data, TaskAssigned) and not (data.holder or data.shard.site or data.user in hostile)
+        if isinstance(data, TaskAssigned)
+        and data.shard
+        and not (data.holder or data.shard.site or data.user in hostile)
     }
     updates = (data for data in reversed(events) if isinstance(data, UpdateSubmitted) and data.base_model == model)
     return {

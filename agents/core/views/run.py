@@ -173,7 +173,7 @@ class RunView(RunPhase):
     @property
     def held_out_accuracy(self) -> dict[int, float]:
         """The accuracy or R² of each evaluated model on the held-out examples, by round."""
-        return {number: scored.score.value for number, scored in self.scored.items()}
+        return {number: it.score.value for number, it in self.scored.items() if it.score.value is not None}
 
     @property
     def merits(self) -> dict[int, float]:

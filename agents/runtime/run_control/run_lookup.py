@@ -100,7 +100,7 @@ async def users_at_sites(bus: EventBus, started: RunStarted) -> int:
         dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
     except (FedbusError, ValueError):
         return 0
-    return sum(bool(user.shard.site) for user in dataset.users)
+    return sum(bool(user.shard and user.shard.site) for user in dataset.users)
 
 
 async def end_of(bus: EventBus, run: str) -> RunFinished | None:
@@ -139,8 +139,9 @@ class RunModels:
         """
         if choice == BEST:
             if (best := self.best) is None:
+                lacking = "a score that selects the best round" if self.scores else "been evaluated yet"
                 raise ModelUnknownError(
-                    f"no model of {self.run} has been evaluated yet",
+                    f"no model of {self.run} has {lacking}",
                     hint=f"choose one of its rounds: {listed(self.models)}",
                 )
             return best.round
@@ -154,7 +155,7 @@ class RunModels:
         scored, best = self.scores.get(number), self.best
         if scored is None or best is None:
             return ""
-        if not is_clearly_worse(scored.score, best):
+        if scored.users != best.users or not is_clearly_worse(scored.score, best):
             return ""
         if best.criterion == Criterion():
             metric = scored.score.metric
@@ -173,7 +174,8 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
             models.setdefault(data.round, data.model)
         elif isinstance(data, ModelEvaluated):
             for scored in rounds_in(data):
-                scores.setdefault(scored.round, scored)
+                if scored.users or scored.round not in scores:
+                    scores[scored.round] = scored
     return RunModels(started.run, models, scores)
 
 

@@ -15,15 +15,17 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.measures import MEAN_ERROR
+from fedbus.agents.core.schemas.measures import LOSS, MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
-from fedbus.agents.core.views.metric import criterion_text, means_text, metric_of
+from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
 from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
+from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError, ModelExportError
+from fedbus.artifacts.exported.code_model import USAGE, write_tensors
 from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.model_info import MODEL_INFO, MODEL_INFO_START, describe_info, model_info
 from fedbus.artifacts.exported.pretrained import (
@@ -46,7 +48,7 @@ from fedbus.bus.process.files import check_output, sha256_of, temporary_folder, 
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import Scaling, TableSchema, schema_file
-from fedbus.data.wording import markdown_text
+from fedbus.data.wording import first_of, markdown_text
 
 INFERENCE, PARAMETERS = "inference.onnx", "parameters.f32"
 EXPORT_MARK = "Trained by federated learning:"
@@ -67,6 +69,8 @@ class ExportFormat(StrEnum):
 
 
 DEFAULT_FORMS = (ExportFormat.ONNX, ExportFormat.SAFETENSORS, ExportFormat.RAW)
+CODE_FORMS = (ExportFormat.SAFETENSORS, ExportFormat.RAW)
+"""The formats of a model that has no graph."""
 
 
 class ExportFolderError(FedbusError):
@@ -87,7 +91,7 @@ class RunModel:
         sha256: digest of the trained parameters.
         manifest: description of the run's training artifacts.
         files: the artifacts' files that make up the whole model, by their key in the manifest's ``files``.
-        weights: all weights of the model by name, trained and frozen.
+        weights: all weights of the model by name, trained and frozen. A model of own code has only ``trained``.
         trained: the trained parameters in the order of the manifest.
         scaling: how the run's data were standardised, if they were.
         table: schema of the table with the run's data, if they came from one.
@@ -97,12 +101,13 @@ class RunModel:
         privacy: sentences on the protection of the run, if it had any.
         result: score of this model on the report half, if the run has a stop rule.
         labeller: name of the model that labelled the users' examples, if one did.
+        scored_by: the real users who measured ``score``.
     """
 
     run: str
     round: int
     sha256: str
-    manifest: ArtifactManifest
+    manifest: ArtifactManifest | CodeManifest
     files: Mapping[str, Path]
     weights: Weights
     trained: NDArray[np.float32]
@@ -114,6 +119,7 @@ class RunModel:
     privacy: str = ""
     result: Score | None = None
     labeller: str = ""
+    scored_by: tuple[str, ...] = ()
 
 
 @contextlib.asynccontextmanager
@@ -135,13 +141,14 @@ async def fetched_model(
     number = candidates.pick(choice)
     model = candidates.models[number]
     try:
-        manifest = ArtifactManifest.model_validate_json(await bus.objects.get(started.artifacts))
+        manifest = parse_manifest(started.config.kind, await bus.objects.get(started.artifacts))
         dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
     except ValidationError as error:
         raise ManifestError(
             f"another version of fedbus wrote the run's artifacts or dataset: {describe_error(error)}"
         ) from None
-    roles, labelling = whole_model_roles(manifest), started.config.labelling
+    graph = manifest if isinstance(manifest, ArtifactManifest) else None
+    roles, labelling = whole_model_roles(graph) if graph else (), started.config.labelling
     trained = np.frombuffer(await bus.objects.get(model), "<f4").astype(np.float32)
     with temporary_folder("export") as folder:
         files = {role: folder / role for role in roles}
@@ -152,7 +159,7 @@ async def fetched_model(
                 files[role] = local
             else:
                 await bus.objects.fetch_to(file.ref, files[role])
-        weights = read_weights(manifest, files, trained)
+        weights = read_weights(graph, files, trained) if graph else {}
         yield RunModel(
             run=started.run,
             round=number,
@@ -164,11 +171,12 @@ async def fetched_model(
             scaling=dataset.scaling,
             table=dataset.table,
             score=scored.score if (scored := candidates.scores.get(number)) else None,
-            result=scored.reported if scored and started.config.has_stop_rule else None,
+            result=scored.reported if scored and scored.halves and started.config.has_stop_rule else None,
             best=candidates.best,
             warning=candidates.warning(number),
             privacy=model_privacy_in_words(started),
             labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
+            scored_by=scored.users if scored else (),
         )
 
 
@@ -219,6 +227,8 @@ def _is_ours(card: Path) -> bool:
 
 def possible_formats(model: RunModel) -> tuple[tuple[ExportFormat, ...], str]:
     """Return the default formats that are possible for a model, and a message with the reason if one is not."""
+    if isinstance(model.manifest, CodeManifest):
+        return CODE_FORMS, ""
     try:
         whole_tensors(model.manifest, model.weights)
     except ModelExportError as error:
@@ -237,8 +247,12 @@ def describe_best(model: RunModel) -> str:
 
 def score_in_words(model: RunModel) -> str:
     """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
-    if model.score is None or model.best is None:
+    if model.score is None:
         return ""
+    users = first_of(model.scored_by, 10)
+    pooled = f"Scores that {users} measured on their own held-out examples, pooled: {measures_text(model.score)}."
+    if model.best is None or model.best.users != model.scored_by:
+        return pooled if model.scored_by else ""
     metric, criterion = metric_of(model.manifest.kind), model.best.criterion
     name = criterion.metric(metric).name
 
@@ -248,8 +262,10 @@ def score_in_words(model: RunModel) -> str:
     error = MEAN_ERROR.text(model.score.mean_absolute_error)
     in_unit = f"mean absolute error {error} in the unit of the label, " if error else ""
     heading = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(model.score.value)}"
-    score = f"{heading}, {in_unit}loss {model.score.loss:.3f}."
-    if means := means_text(model.score):
+    score = f"{heading}, {in_unit}{LOSS.named(model.score.loss)}."
+    if model.scored_by:
+        score = pooled
+    elif means := means_text(model.score):
         score += f" Means over the classes: {means}."
     if model.labeller:
         score += f" The training examples are model-labelled, so this model can repeat mistakes of {model.labeller}."
@@ -292,6 +308,8 @@ def write_model(
     )
     about = f"{about}\n\n{markdown_text(score_in_words(model))}".rstrip()
     about = f"{about}\n\n{model.privacy}".rstrip()
+    if isinstance(model.manifest, CodeManifest):
+        return _write_code_model(model, model.manifest, out, forms, about)
     onnx = INFERENCE if ExportFormat.ONNX in forms else ""
     # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.
     is_torch_module = is_own(model.manifest)
@@ -323,11 +341,32 @@ def write_model(
     paths += write_tokenizer(out, model.files)
     if ExportFormat.ADAPTER in forms:
         paths += write_adapter(out, model.manifest, model.weights)
+    paths += _write_raw_and_schema(model, out, forms)
+    write_atomically(out / MODEL_INFO, model_info(model.manifest, model.scaling))
+    return [*paths, out / MODEL_INFO, write_card(out, model.manifest, about)]
+
+
+def _write_code_model(
+    model: RunModel, manifest: CodeManifest, out: Path, forms: Collection[ExportFormat], about: str
+) -> list[Path]:
+    if others := sorted(set(forms) - set(CODE_FORMS)):
+        raise ModelExportError(
+            f"only the sites' own code knows this model, so it has no format {others[0]}",
+            hint="use --format safetensors or raw",
+        )
+    out.mkdir(parents=True, exist_ok=True)
+    paths = [write_tensors(out, manifest, model.trained)] if ExportFormat.SAFETENSORS in forms else []
+    sections = [f"# {markdown_text(manifest.name)}", about, *[USAGE] * len(paths)]
+    write_atomically(out / CARD, "\n\n".join(sections).encode() + b"\n")
+    return [*paths, *_write_raw_and_schema(model, out, forms), out / CARD]
+
+
+def _write_raw_and_schema(model: RunModel, out: Path, forms: Collection[ExportFormat]) -> list[Path]:
+    paths = []
     if ExportFormat.RAW in forms:
         write_atomically(out / PARAMETERS, model.trained.astype("<f4").tobytes())
         paths.append(out / PARAMETERS)
     if model.table is not None:
         write_atomically(out / SCHEMA_NAME, schema_file(model.table, model.scaling).to_json())
         paths.append(out / SCHEMA_NAME)
-    write_atomically(out / MODEL_INFO, model_info(model.manifest, model.scaling))
-    return [*paths, out / MODEL_INFO, write_card(out, model.manifest, about)]
+    return paths

@@ -9,7 +9,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_engine
@@ -60,7 +60,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
         ) from None
     dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
     task_type = open_task_type(started.config.kind, manifest.model)
-    examples, labels = task_type.decode(find_object(objects, dataset.held_out))
+    examples, labels = task_type.decode(find_object(objects, on_server(dataset.held_out)))
     if labels is None:
         raise MalformedRecordingError(
             "the recorded held-out examples have no labels", hint="replay only the other agents with --agent"

@@ -71,7 +71,7 @@ async def results_from_events(bus: EventBus, events: Sequence[Stored]) -> UserRe
         NoUserResultsError: the events do not suffice. The message has the reason.
     """
     newest = RunView.of(events).newest_evaluation
-    details = await read_document(bus, newest.details, EvaluationDetails) if newest else None
+    details = await read_document(bus, newest.details, EvaluationDetails) if newest and newest.details else None
     return user_results(events, details)
 
 

@@ -25,7 +25,7 @@ from fedbus.agents.core.rounds.settings import SettingsConflictError, check_sett
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
-from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
@@ -242,6 +242,7 @@ class WhatIf:
 
     Raises:
         ObjectMissingError: the recording has no updates, or its run has not started.
+        DataAtSitesError: real users keep the held-out examples, so no other model can be evaluated.
     """
 
     def __init__(self, recording: RecordingContent) -> None:
@@ -251,6 +252,7 @@ class WhatIf:
         self.started = started
         self._events = recording.events
         self._dataset = RunDataset.model_validate_json(find_object(recording.objects, started.dataset))
+        on_server(self._dataset.held_out)
         self._objects = {**recording.objects, **examples_and_model(started, recording.objects)}
         payloads = [stored.event.data for stored in recording.events]
         self._users = {data.user for data in payloads if isinstance(data, UpdateSubmitted)}
@@ -281,16 +283,8 @@ class WhatIf:
             for aggregated in aggregate_again(self._events, self._objects, changed, without=other.without):
                 recorded = evaluate(parameters_of(self._objects, aggregated.published.model)).score
                 score = recorded if aggregated.is_recorded else evaluate(aggregated.model).score
-                rows.append(
-                    OtherRound(
-                        aggregated.published.round,
-                        recorded.value,
-                        score.value,
-                        recorded.loss,
-                        score.loss,
-                        len(aggregated.users),
-                    )
-                )
+                (old, old_loss), (new, loss) = recorded.value_and_loss, score.value_and_loss
+                rows.append(OtherRound(aggregated.published.round, old, new, old_loss, loss, len(aggregated.users)))
                 progress(len(rows), len(self.rounds))
         return rows
 
@@ -320,11 +314,10 @@ class WhatIf:
         rows = []
         progress(0, len(aggregated.users))
         with self._evaluation() as evaluate:
-            whole = evaluate(aggregated.model).score
+            whole, whole_loss = evaluate(aggregated.model).score.value_and_loss
             for user in aggregated.users:
-                score = evaluate(aggregated.without(user)).score
-                changes = (whole.value - score.value, whole.loss - score.loss)
-                rows.append(Influence(chosen, user, score.value, score.loss, *changes))
+                value, loss = evaluate(aggregated.without(user)).score.value_and_loss
+                rows.append(Influence(chosen, user, value, loss, whole - value, whole_loss - loss))
                 progress(len(rows), len(aggregated.users))
         return sorted(rows, key=lambda row: (row.loss_change, row.user))
 

@@ -102,7 +102,7 @@ def comparison_table(result: ModelComparison) -> Table:
     table = _empty_table()
     a, b = result.a.score, result.b.score
     _add_change(table, a.metric, a.value, b.value)
-    table.add_row("loss", f"{a.loss:.4f}", f"{b.loss:.4f}", f"{b.loss - a.loss:+.4f}")
+    table.add_row("loss", f"{a.loss:.4f}", f"{b.loss:.4f}", f"{b.value_and_loss[1] - a.value_and_loss[1]:+.4f}")
     for key in (key for key, measure in MEASURES.items() if measure.needs):
         _add_change(table, Criterion(key).metric(), getattr(a, key), getattr(b, key))
     if not result.a.measures:

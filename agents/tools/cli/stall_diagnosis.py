@@ -208,7 +208,7 @@ class StallDiagnosis:
         assert self.view.started is not None
         with contextlib.suppress(FedbusError, ValidationError):
             dataset = RunDataset.model_validate_json(await self._bus.objects.get(self.view.started.dataset))
-            waiting = {user.shard.site for user in dataset.users if user.user not in self.view.labelled} - {""}
+            waiting = {user.examples.site for user in dataset.users if user.user not in self.view.labelled} - {""}
             running = {site_of(beat.id) for beat in self.heartbeats.present() if beat.role == SITE}
             return sorted(waiting - running)
         return []

@@ -205,7 +205,7 @@ def read_scores(path: Path) -> RunScores:
                 fields = from_json(line)
                 event = event_of(upgrade_event(fields["event"], header.version))
                 events.append(Stored(fields["sequence"], datetime.fromisoformat(fields["time"]), event))
-                if isinstance(event.data, ModelEvaluated):
+                if isinstance(event.data, ModelEvaluated) and event.data.details:
                     wanted.add(event.data.details.sha256)
                 elif isinstance(event.data, RunStarted) and event.data.users <= MAX_USERS:
                     types.add(ImagesLabelled.TYPE.encode())
@@ -234,10 +234,10 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     def curves(scores: Mapping[int, Score]) -> dict[Criterion, Curve]:
         return _curves({at: {each: each.value(score) for each in criteria} for at, score in scores.items()}, length)
 
-    newest, by_class, on_half, classes, by_user = details.get(last.details.sha256), {}, {}, {}, []
+    known = {at: its for at, data in evaluated.items() if data.details and (its := details.get(data.details.sha256))}
+    newest, by_class, on_half, classes, by_user = known.get(last.round), {}, {}, {}, []
     if newest is not None and traits_of(config.kind).classes:
         classes = dict(zip(newest.classes, newest.updated.examples, strict=False))
-        known = {at: details[data.details.sha256] for at, data in evaluated.items() if data.details.sha256 in details}
         by_class = _curves({at: _by_class(each.classes, each.updated.measures) for at, each in known.items()}, length)
         halved = {at: _by_class(each.classes, each.report_half) for at, each in known.items() if each.report_half}
         on_half = _curves(halved, length)

@@ -316,8 +316,10 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     return await note_details(bus, view, newest)
 
 
-async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated) -> EvaluationDetails:
-    """Fetch the details of an evaluation, give them to the view, and return them."""
+async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated) -> EvaluationDetails | None:
+    """Fetch the details of an evaluation, give them to the view, and return them. Own code reports none."""
+    if evaluation.details is None:
+        return None
     details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
     view.note_details(evaluation.round, details)
     return details

@@ -33,7 +33,7 @@ async def recorded_to_view(bus: EventBus, events: Sequence[Stored]) -> bytes:
         match stored.event.data:
             case RunStarted() as data:
                 refs[data.artifacts.sha256] = data.artifacts
-            case ModelEvaluated() as data:
+            case ModelEvaluated() as data if data.details:
                 refs[data.details.sha256] = data.details
     objects = []
     for ref in refs.values():

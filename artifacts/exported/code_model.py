@@ -1,0 +1,41 @@
+"""Write a model that only the users' own code knows, as named tensors."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+from safetensors.numpy import save
+
+from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
+from fedbus.artifacts.exported.pretrained import WEIGHTS
+from fedbus.bus.process.files import write_atomically
+
+USAGE = f"""## Use
+
+`{WEIGHTS}` has the trained tensors, with the names, shapes and types of the first model. The run computed in
+float32, and integers are rounded. Only the code that trained the model can predict with it.
+
+```python
+from safetensors.numpy import load_file  # For a state_dict: safetensors.torch
+
+tensors = load_file("{WEIGHTS}")
+```"""
+"""The README's section on the file."""
+
+
+def write_tensors(folder: Path, manifest: CodeManifest, trained: NDArray[np.float32]) -> Path:
+    """Write the parameters as safetensors, and return the path."""
+    tensors = {each.name: _typed(trained[each.span], each).reshape(each.shape) for each in manifest.trainable}
+    write_atomically(folder / WEIGHTS, save(tensors, {"format": "pt"}))
+    return folder / WEIGHTS
+
+
+def _typed(values: NDArray[np.float32], tensor: CodeTensor) -> NDArray[Any]:
+    if tensor.dtype.startswith("float"):
+        return values.astype(tensor.dtype, copy=False)
+    low, high = (0, 1) if tensor.dtype == "bool" else (np.iinfo(tensor.dtype).min, np.iinfo(tensor.dtype).max)
+    # As a float, the largest 64-bit integer is outside its type.
+    return np.rint(values.astype(np.float64).clip(low, np.nextafter(float(high), 0))).astype(tensor.dtype)
