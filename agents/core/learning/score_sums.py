@@ -30,7 +30,7 @@ from fedbus.agents.core.schemas.results import Halves, Score
 
 LABEL, SQUARED_LABEL = "label", "squared_label"
 """Names of the means of a standardised quantity and of its square, from which R² follows."""
-_EDGES = np.sinh(np.linspace(-6, 6, BINS - 1)) / 8
+_EDGES = np.sinh(np.linspace(-8, 8, BINS - 1)) / 8
 """Limits of the bins, in log-odds above those of a guess. They are narrow near 0, where an untrained model is."""
 
 

@@ -562,6 +562,13 @@ class ModelEvaluated(RoundPayload):
         (), "the real users whose scores are pooled; only evaluations with the same ones are comparable"
     )
 
+    @model_validator(mode="after")
+    def _is_complete(self) -> Self:
+        needed = (self.details, self.base.accuracy, self.base.loss, self.updated.accuracy, self.updated.loss)
+        if not self.users and None in needed:
+            raise ValueError("only the own code of real users can leave out details, accuracy or loss")
+        return self
+
 
 class EvaluationFailed(RoundPayload):
     """The evaluator could not evaluate a model. An operator can retry it from the dead letter queue."""
