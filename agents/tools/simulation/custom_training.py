@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import cached_property, lru_cache
-
-import numpy as np
+from functools import lru_cache
+from typing import Any
 
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
+from fedbus.agents.runtime.own_code.child.task import UserTask as UserTask
+from fedbus.agents.runtime.own_code.child.task import WrongResult, checked_result, split
 from fedbus.agents.tools.simulation.learner import (
     EngineLearner,
     RoundInputs,
@@ -22,53 +22,22 @@ from fedbus.agents.tools.simulation.learner import (
     checked_update,
 )
 from fedbus.bus.errors import FedbusError
-from fedbus.data.wording import some_of
 
 
 class TrainingFunctionError(FedbusError):
     """The function that trains users returned something else than the parameters, or asked for examples of a run that
     was simulated with `own_data`.
 
-    Return a float32 array with as many values as the function gets. The error also names settings that the function
-    would not follow, such as `proximal`: apply the method in the function.
+    Return a float32 array with as many values as the function gets, or a dict of its tensors. The error also names
+    settings that the function would not follow, such as `proximal`: apply the method in the function.
     """
 
     code = "training_function"
 
 
-@dataclass(frozen=True)
-class UserTask:
-    """What a training function gets besides the parameters.
-
-    Attributes:
-        user: Name of the user.
-        round: Number of the round, from 1.
-        seed: Seed for random choices. It differs between users and rounds.
-        labels: The class of each example, or None for examples without a label.
-        learning_rate: Learning rate of the round.
-        shapes: The name and shape of each trainable tensor, in the order in which the parameters contain them.
-        state: What the function returned as the user's state in their previous task, or None.
-        control: The server's control variate with the strategy ``scaffold``, or None if it is all zeros.
-    """
-
-    user: str
-    round: int
-    seed: int
-    labels: tuple[int | None, ...]
-    learning_rate: float
-    _decode: Callable[[], Tensor]
-    state: Vector | None = None
-    control: Vector | None = None
-    shapes: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
-
-    @cached_property
-    def examples(self) -> Tensor:
-        """The user's examples: uint8 images [n, height, width, channels], float32 vectors or int32 tokens."""
-        return self._decode()
-
-
-TrainUser = Callable[[Vector, UserTask], Vector | tuple[Vector, Vector]]
-"""Returns the trained parameters, float32 [n], for the parameters that the round starts from.
+_Parameters = Vector | Mapping[str, Any]
+TrainUser = Callable[[Vector, UserTask], _Parameters | tuple[_Parameters, Vector]]
+"""Returns the trained parameters, as float32 [n] or by name, for the parameters that the round starts from.
 
 It may return a second vector, which is the user's state: float32 of any length. The user's next task gets it as
 ``UserTask.state``. Without a new state, the user keeps the previous one. Asynchronous and protected runs keep no
@@ -108,9 +77,9 @@ class CustomLearner(EngineLearner):
         keeps_states: whether the run keeps the states that the function returns.
     """
 
-    def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool) -> None:
+    def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool, params: Mapping[str, Any]) -> None:
         super().__init__(data)
-        self._train, self._keeps_states = train, keeps_states
+        self._train, self._keeps_states, self._params = train, keeps_states, params
         self._shapes = {tensor.name: tensor.shape for tensor in data.manifest.trainable}
 
     @property
@@ -129,14 +98,15 @@ class CustomLearner(EngineLearner):
         """Return the user's trained parameters and new state."""
 
         def decode() -> Tensor:
-            if not task.shard.size:
+            if not (task.shard and task.shard.size):
                 raise TrainingFunctionError(
                     f"{task.user} has no examples, because the run was simulated with own_data",
                     hint="read the user's data in the function, or omit own_data",
                 )
             return self._examples(task)
 
-        base, control = shared.base, shared.control
+        # Torch trains in place, in the memory of the array that it was given.
+        base, control = shared.base.copy(), shared.control
         user = UserTask(
             task.user,
             task.round,
@@ -147,24 +117,20 @@ class CustomLearner(EngineLearner):
             state=shared.state_of(task.user),
             control=None if control is None else control[: len(base)],
             shapes=self._shapes,
+            params=dict(self._params),
+            _split=lambda: split(base, self._shapes, {}),
         )
         try:
-            # Torch trains in place, in the memory of the array that it was given.
-            result = self.arithmetic.timed(self._train)(base.copy(), user)
+            result = self.arithmetic.timed(self._train)(base, user)
+            trained, state = checked_result(result, user, has_control=shared.spec.has_control)
+        except WrongResult as error:
+            raise TrainingFunctionError(error.args[0], hint=error.args[1]) from None
         except TrainingFunctionError:
             raise
         except Exception as error:
             raise TrainingFunctionError(
                 f"the training function failed for {task.user}: {type(error).__name__}: {error}"
             ) from error
-        trained, state = result if isinstance(result, tuple) and len(result) == 2 else (result, None)
-        if not isinstance(trained, np.ndarray) or trained.shape != base.shape or trained.dtype != np.float32:
-            found = f"{trained.dtype} {trained.shape}" if isinstance(trained, np.ndarray) else type(trained).__name__
-            tensors = some_of([f"{name} {shape}" for name, shape in self._shapes.items()])
-            raise TrainingFunctionError(
-                f"the training function returned {found}, and the model has float32 ({len(base)},): {tensors}",
-                hint="return one numpy array with these tensors, flattened, in the order of task.shapes",
-            )
         if state is not None and not shared.uploads.allows_states:
             raise TrainingFunctionError(
                 "the training function returned a state, and a protected run keeps none, because no mask would hide it",
@@ -175,17 +141,5 @@ class CustomLearner(EngineLearner):
                 "the training function returned a state, and an asynchronous run keeps none: a task can begin before "
                 "the user's last update counts",
                 hint="return only the parameters, or simulate without the setting asynchronous",
-            )
-        if state is not None and (
-            not isinstance(state, np.ndarray) or state.ndim != 1 or state.dtype != np.float32 or not len(state)
-        ):
-            raise TrainingFunctionError(
-                "the training function returned a state that is not a float32 vector",
-                hint="return the parameters and a one-dimensional float32 array",
-            )
-        if shared.spec.has_control and state is None and user.state is None:
-            raise TrainingFunctionError(
-                f"the training function returned no state for {task.user}, and the strategy scaffold needs one",
-                hint="return the parameters and the user's new control variate, or use another strategy",
             )
         return trained, state

@@ -1,0 +1,1 @@
+"""Run the training code of users in a child process with their own Python."""

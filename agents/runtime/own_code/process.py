@@ -1,0 +1,134 @@
+"""Start a child process with the user's Python, send it requests, and end it with all that it has started."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.runtime.own_code.child.wire import Wire
+from fedbus.agents.runtime.own_code.source import GUIDE, OwnCodeError, Source
+
+TIME_LIMIT_S = 24 * 3600.0
+"""Longest call of the code, unless the run has its own limit."""
+_UNFIT = 78
+_PYTHON_HINT = "name an interpreter that has the code's packages, as in --python .venv/bin/python"
+# The child's modules get a package of their own, so that no folder of fedbus is on the user's module path.
+_START = f"""
+import sys
+sys.path[:] = filter(None, sys.path)
+try:
+    import numpy
+except ImportError:
+    sys.exit({_UNFIT})
+if sys.version_info < (3, 9):
+    sys.exit({_UNFIT})
+package = sys.modules["_fedbus_child"] = type(sys)("_fedbus_child")
+package.__path__ = [sys.argv.pop()]
+from _fedbus_child.main import serve
+serve(int(sys.argv.pop()))
+"""
+
+
+class CodeProcess:
+    """A child process for one thread at a time. A call that fails ends it."""
+
+    def __init__(self, source: Source, python: Path | None) -> None:
+        # A virtual environment's interpreter is a link, whose target does not know the environment.
+        self._source, self._python = source, os.path.expanduser(python or sys.executable)
+        inherited = {
+            name: value for name, value in os.environ.items() if not name.upper().startswith(("FEDBUS_", "NATS_"))
+        }
+        self._socket, theirs = socket.socketpair()
+        with theirs, contextlib.ExitStack() as stack:
+            stack.enter_context(self._socket).settimeout(0.1)
+            # The guard kills its process group when this process ends in any way. Unlike `die_with_parent`, that
+            # includes the code's own workers, and does not depend on the life of the calling thread.
+            guard = subprocess.Popen(
+                ["/bin/sh", "-c", "read _; kill -s KILL 0"], stdin=subprocess.PIPE, process_group=0
+            )
+            stack.enter_context(guard)
+            try:
+                self._child = subprocess.Popen(
+                    [self._python, "-u", "-c", _START, str(theirs.fileno()), Path(__file__).with_name("child")],
+                    stdin=subprocess.DEVNULL,
+                    stdout=2,
+                    pass_fds=[theirs.fileno()],
+                    env={"PYTHONHASHSEED": "0", **inherited, "FLWR_TELEMETRY_ENABLED": "0"},
+                    process_group=guard.pid,
+                )
+            except OSError as error:
+                raise OwnCodeError(f"{self._python} cannot be started: {error.strerror}", hint=_PYTHON_HINT) from None
+            stack.callback(self._child.wait)
+            stack.callback(self._child.kill)
+            stack.callback(os.killpg, guard.pid, signal.SIGKILL)
+            self._running = stack.pop_all()
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the process can take a request."""
+        return self._child.poll() is None
+
+    def import_code(self, check: Callable[[], None] = lambda: None, **run: Any) -> None:
+        """Import the code. ``run`` has the values that all later requests share."""
+        source = self._source
+        sources = {str(source.folder / name): content.decode("latin-1") for name, content in source.files.items()}
+        run = {"shapes": {}, "app": source.app, "config": source.config, **run}
+        self.call("import", check, folder=str(source.folder), sources=sources, **run)
+
+    def call(
+        self, name: str, check: Callable[[], None] = lambda: None, limit_s: float = TIME_LIMIT_S, **request: Any
+    ) -> dict[str, Any]:
+        """Return the reply to a request. Raise OwnCodeError, or the error of ``check``."""
+        what, deadline = f"{self._source.name}: {name}", time.monotonic() + limit_s
+
+        def watch() -> None:
+            check()
+            if not self.is_alive:
+                raise ConnectionResetError
+            if time.monotonic() > deadline:
+                hint = "look for a loop or a wait that never ends, or ask the coordinator for a higher --time-limit"
+                raise OwnCodeError(f"{what} took more than {limit_s:g} s", hint=hint, problem="code_timeout")
+
+        try:
+            wire = Wire(self._socket, watch)
+            wire.send({"call": name, "seed": 0, **request})
+            reply = wire.receive()
+        except ConnectionError:
+            self.close()
+            raise self._ended(what) from None
+        except BaseException:
+            self._running.close()
+            raise
+        if "wrong" in reply:
+            self.close()
+            message, hint = reply["wrong"]
+            raise OwnCodeError(f"{self._source.name}: {message}", hint=hint, problem="wrong_shape")
+        if "raised" in reply:
+            self.close()
+            hint = f"the ServerApp does not run, so the run needs its config as --param; {GUIDE}"
+            hint = hint if self._source.app and "KeyError" in reply["raised"] else GUIDE
+            raise OwnCodeError(
+                f"{what} failed:\n{reply['raised']}", hint=_PYTHON_HINT if reply["lacks_package"] else hint
+            )
+        return reply
+
+    def _ended(self, what: str) -> OwnCodeError:
+        if (status := self._child.returncode) == _UNFIT:
+            return OwnCodeError(f"{self._python} has no numpy, or is older than Python 3.9", hint=_PYTHON_HINT)
+        how = f"exit status {status}" if status >= 0 else f"signal {-status} ({signal.strsignal(-status)})"
+        hint = "the machine may lack memory" if status == -signal.SIGKILL else "see what it printed above"
+        return OwnCodeError(f"{what} ended {self._python} with {how}", hint=hint)
+
+    def close(self) -> None:
+        """End the process. It gets two seconds to flush its files."""
+        with self._running, contextlib.suppress(subprocess.TimeoutExpired):
+            self._socket.close()
+            self._child.wait(2)

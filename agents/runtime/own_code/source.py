@@ -1,0 +1,113 @@
+"""Read the code that ``--code`` names, without running it."""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import json
+import os
+import re
+import tomllib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.core.schemas.real_users import Problem
+from fedbus.bus.errors import FedbusError
+
+FLOWER = "flower:"
+FUNCTIONS = frozenset({"initial", "load", "train", "evaluate", "save"})
+GUIDE = "see docs/guides/own_code.md"
+
+
+class OwnCodeError(FedbusError):
+    """The code of `--code` or the model of `--initial` cannot be read, or the code failed or returned a wrong result.
+
+    Correct what the message names. [Your own code](guides/own_code.md) describes the functions.
+    """
+
+    code = "own_code"
+
+    def __init__(self, message: str, *, hint: str = GUIDE, problem: Problem = "code_failed") -> None:
+        super().__init__(message, hint=hint)
+        self.problem = problem
+
+
+@dataclass(frozen=True)
+class Source:
+    """The code as it was when it was read.
+
+    Attributes:
+        files: the contents by their paths in ``folder``, with LF as line ends.
+        app: the ``module:attribute`` of a Flower app. ``config`` is its run config.
+    """
+
+    name: str
+    folder: Path
+    files: Mapping[str, bytes]
+    digest: str
+    functions: frozenset[str]
+    app: str = ""
+    config: Mapping[str, Any] = field(default_factory=dict)
+
+
+def read_source(code: str) -> Source:
+    """Read a Python file or ``flower:FOLDER``, or raise OwnCodeError."""
+    path = Path(os.path.abspath(os.path.expanduser(code.removeprefix(FLOWER))))
+    try:
+        if code.startswith(FLOWER):
+            return _flower_app(path)
+        content = _read(path)
+    except OSError as error:
+        hint = "--code takes a Python file, or flower:FOLDER for a Flower app with its pyproject.toml"
+        raise OwnCodeError(f"{error.filename} cannot be read: {error.strerror}", hint=hint) from None
+    try:
+        functions = FUNCTIONS.intersection(_names(ast.parse(content, path)))
+    except (SyntaxError, ValueError):
+        # The site's Python can be newer than this one. It reports a real mistake when it imports the file.
+        functions = FUNCTIONS.intersection(re.findall(r"(?m)^def (\w+)", content.decode(errors="replace")))
+    if "train" not in functions:
+        raise OwnCodeError(f"{code} has no function train(parameters, task)")
+    return Source(path.name, path.parent, {path.name: content}, hashlib.sha256(content).hexdigest(), functions)
+
+
+def _read(path: Path) -> bytes:
+    return path.read_bytes().replace(b"\r\n", b"\n")
+
+
+def _names(node: ast.AST) -> Iterator[str]:
+    """Yield the names of a module that can be functions. ``import evaluate`` names none."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.FunctionDef):
+            yield child.name
+        elif isinstance(child, ast.ImportFrom):
+            yield from (alias.asname or alias.name for alias in child.names)
+        elif isinstance(child, ast.Assign) and isinstance(node, ast.Module):
+            yield from (target.id for target in child.targets if isinstance(target, ast.Name))
+        elif isinstance(child, ast.If | ast.Try | ast.With):
+            yield from _names(child)
+
+
+def _flower_app(folder: Path) -> Source:
+    files = {"pyproject.toml": _read(folder / "pyproject.toml")}
+    try:
+        table = tomllib.loads(files["pyproject.toml"].decode())["tool"]["flwr"]["app"]
+        app, config = table["components"]["clientapp"], dict(_flattened(table.get("config", {})))
+    except (ValueError, KeyError, TypeError) as error:
+        message = f"{folder / 'pyproject.toml'} names no clientapp in [tool.flwr.app.components]: {error!r}"
+        raise OwnCodeError(message) from None
+    for parent, folders, names in os.walk(folder):
+        if "pyvenv.cfg" in names or "conda-meta" in folders:
+            folders.clear()
+        folders[:] = [name for name in folders if name.isidentifier() and name != "build"]
+        paths = [Path(parent, name) for name in names if name.endswith(".py") and not name.startswith(".")]
+        files |= {path.relative_to(folder).as_posix(): _read(path) for path in paths}
+    listing = json.dumps({name: hashlib.sha256(content).hexdigest() for name, content in sorted(files.items())})
+    digest = hashlib.sha256(listing.encode()).hexdigest()
+    return Source(folder.name, folder, files, digest, FUNCTIONS - {"initial", "save"}, app, config)
+
+
+def _flattened(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    for name, value in table.items():
+        yield from _flattened(value, f"{prefix}{name}.") if isinstance(value, dict) else [(prefix + name, value)]

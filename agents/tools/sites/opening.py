@@ -1,0 +1,55 @@
+"""Choose the learner of a site for a run, and refuse a run whose code the site has not installed."""
+
+from __future__ import annotations
+
+import contextlib
+
+from fedbus.agents.runtime.own_code.process import CodeProcess
+from fedbus.agents.runtime.own_code.source import read_source
+from fedbus.agents.tools.sites.code_learner import CodeLearner, as_site_problem, check_options
+from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
+from fedbus.artifacts.code_manifest import CodeManifest
+
+
+def first_summary(setup: SiteSetup) -> bytes | None:
+    """Check that the site's code can be imported. Return the summary of its data, unless the code reads them."""
+    if setup.code:
+        with as_site_problem():
+            source = read_source(setup.code)
+            with contextlib.closing(CodeProcess(source, setup.python)) as process:
+                process.import_code()
+                if "load" in source.functions:
+                    check_options(setup, process)
+                    return None
+    # Imported here, because code that reads the data itself needs no reader of files and no engine.
+    from fedbus.agents.tools.sites.site_data import summary_of
+
+    return summary_of(setup)
+
+
+def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
+    """Read the site's data, and return the learner that the run asks for. Raise SiteProblemError if it cannot."""
+    wanted = run.started.config.code_digest
+    with as_site_problem():
+        source = read_source(setup.code) if setup.code else None
+    if (source.digest if source else None) != (wanted or None):
+        theirs = f"code with the digest {wanted[:12]}" if wanted else "no own code"
+        ours = f"{setup.code} with the digest {source.digest[:12]}" if source else "no --code"
+        hint = "get the run's code from the coordinator, read it, and name it with --code"
+        raise SiteProblemError(
+            "other_code",
+            f"the run has {theirs}, and this site has {ours}",
+            hint=hint if wanted else "join without --code, or ask the coordinator to start the run with it",
+        )
+    # The graph cannot evaluate for `load`, which may train on the examples that fedbus would hold out.
+    if source and "load" in source.functions:
+        return CodeLearner(setup, run, source)
+    from fedbus.agents.tools.sites.graph_learner import GraphLearner
+    from fedbus.agents.tools.sites.site_data import read_examples
+
+    if source is None:
+        return GraphLearner(setup, run)
+    if "evaluate" in source.functions or isinstance(run.manifest, CodeManifest):
+        return CodeLearner(setup, run, source, read_examples(setup, run))
+    graph = GraphLearner(setup, run)
+    return CodeLearner(setup, run, source, graph.examples, graph)
