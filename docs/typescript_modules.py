@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, get_args
 
 from fedbus import events
+from fedbus.agents.core.client_protocol.absence import EXCUSED
 from fedbus.agents.core.client_protocol.error_codes import ERRORS, REPLACED
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
@@ -33,6 +34,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERI
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
+from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteState
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
@@ -144,6 +146,9 @@ MODULES = {
             "NEWEST_FORMAT": ("The format in which fedbus writes recordings.", FORMAT),
             "PRIVACY_NOTES": ("The sentences about a protected run.", NOTES),
             "BLANK_METRICS": ("Explains why a protected run shows fewer figures.", BLANK_METRICS),
+            "LARGEST_LOSS": ("Replaces a loss that is not finite.", LARGEST_LOSS),
+            "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
+            "EXCUSED": ("The `attempt` of the rejection that abandons the task of an absent user.", EXCUSED),
         },
         reads=[Progress],
         tables={"EVENTS": EVENTS},
@@ -191,8 +196,8 @@ MODULES = {
         reads=[EvaluationDetails, UserSummary, SweepState],
     ),
     "gateway": Module(
-        "The gateway's list of runs, the fields of its form for a new run, and what it accepts from clients.",
-        reads=[RunLine, Field, ClientInfo],
+        "The gateway's runs and sites, the fields of its form for a new run, and what it accepts from clients.",
+        reads=[RunLine, Field, ClientInfo, SiteState],
     ),
     "audit": Module("What an attack has found in a user's update.", reads=[Audit]),
     "photos": Module("The photos of a run's page.", reads=[Photos]),
@@ -259,7 +264,7 @@ ONLY = {
     "Ref": "size sha256",
     "Resizing": "shortest_edge whole",
     "RunConfig": "rounds labelling training kind asynchronous held_back attack protection strategy "
-    "best_by stop_after stop_at",
+    "best_by stop_after stop_at sites",
     "RunDataset": "scaling table",
     "TextClassifierSpec": "tokens vocabulary padding classes",
     "TextSpec": "tokens classes",
@@ -277,7 +282,7 @@ UNUSED = {
     "ImagesLabelled": "shard dropped provider model prompt_version prompt_tokens completion_tokens",
     "Manifest": "mode build",
     "MasksSummed": "sum inputs",
-    "ModelEvaluated": "model images best_by",
+    "ModelEvaluated": "model images",
     "ModelPublished": "parent inputs_digest strategy examples server_state clip_norm negative_variances",
     "ReportedMetrics": "fetch_s platform",
     "RoundClosed": "accepted rejected",
@@ -288,6 +293,7 @@ UNUSED = {
     "RunLine": "best_accuracy best_is_independent",
     "RunStarted": "config_digest classes batch_norms",
     "Score": "negative_r2",
+    "SiteState": "summary",
     "StepSpec": "reduced",
     "SweepState": "version rows columns metric is_percentage measure",
     "SweepEntry": "baseline",
@@ -296,6 +302,8 @@ UNUSED = {
     "TaskSpec": "optimizer",
     "UpdateSubmitted": "encoding state times seals",
     "UserAccuracy": "alone",
+    "UserEvaluated": "model sums",
+    "UserJoined": "attempt",
     "UserSummary": "alone better_than_alone worse_than_alone",
 }
 """The fields that the page neither checks nor keeps, of the other classes. A new field is read unless it is here."""
@@ -308,6 +316,9 @@ CHECKS = {
     # The page only shows these codes, so a later version may add others.
     **dict.fromkeys(("AttackSpec.kind", "ColumnSummary.type", "LabellingSpec.provider", "Progress.phase"), "text()"),
     **dict.fromkeys(("RoundClosed.reason", "RoundFailed.code", "UpdateRejected.code"), "text()"),
+    **dict.fromkeys(("UserEvaluated.problem", "UserJoined.problem"), "text()"),
+    # Only sites get tasks without examples.
+    "Task.shard": "Ref",
     # A client can report a negative class.
     **dict.fromkeys(("Photo.before", "Photo.after"), "real"),
     # Earlier versions wrote other values here, or none.
@@ -316,7 +327,6 @@ CHECKS = {
     "Manifest.trainable": "withDefault(list(TrainableTensor), [])",
     "RunLine.is_protected": "withDefault(flag, false)",
     "RunLine.kind": f"withDefault(text(), '{DEFAULT_TASK_TYPE}')",
-    "Score.loss": f"withDefault(real, {LARGEST_LOSS:_.0f})",
     # The page relies on more than these fields declare.
     **dict.fromkeys(("AugmentationSpec.cos", "AugmentationSpec.sin", "AugmentationSpec.inverse_scale"), _FIXED_POINT),
     **dict.fromkeys(("Manifest.inputs", "Manifest.outputs"), "list(text(), 2, 2)"),

@@ -91,6 +91,8 @@ class RunLine:
     classes: tuple[str, ...] = ()
     """The first names of the ``class_count`` classes. Every token that lists the run can read them in its manifest."""
     class_count: int = 0
+    is_at_sites: bool = False
+    """Whether only invited sites train the run. Other clients ignore it."""
 
 
 _LINE = TypeAdapter(RunLine)
@@ -121,6 +123,7 @@ def _listed(
         artifacts=opened.artifacts if opened else None,
         classes=classes[0],
         class_count=classes[1],
+        is_at_sites=not run.has.labels,
     )
     return dict(_LINE.dump_python(line, mode="json", exclude_defaults=True))
 

@@ -1,8 +1,10 @@
 /** Format numbers, times and sizes for the dashboard, and describe the states of users and runs. */
 import { absentHelpers } from '../runs/privacy';
+import { awaitedUsers } from '../runs/real_users';
 import { awaitedHelpers, type RoundView, type TaskView } from '../runs/round_view';
 import { roundsDone, roundsNeeded, type RunClient, type RunView } from '../runs/run_view';
 import { expectedExamples, type RunStart } from '../runs/settings_table';
+import { EXCUSED } from '../schemas/generated/events';
 
 /** Shown in place of an unknown value. */
 export const NONE = '–';
@@ -109,19 +111,21 @@ export const USER_STATES = [
   'accepted',
   'rejected',
   'stale',
+  'excused',
 ] as const;
 export type UserState = (typeof USER_STATES)[number];
 
 export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
   waiting: 'waiting for labels',
   labelled: 'has labels, no task yet',
-  assigned: 'has a task, waiting for a client',
+  assigned: 'has a task, and training has not begun',
   predicting: "a client predicts labels for the user's examples",
   training: "a client trains on the user's examples",
   uploaded: 'the update has arrived',
   accepted: 'the update is part of the new model',
   rejected: 'the update was rejected',
   stale: 'the update arrived too late',
+  excused: 'the round went on without it',
 };
 
 /** One user in the grid. `share` estimates the finished fraction of its training, from 0 to 1. */
@@ -148,7 +152,7 @@ export function userCells(view: RunView, round: RoundView | null, start: RunStar
     cells.push({ user: task.user, state, share, client: task.client, isHostile: view.attackers.has(task.user) });
   }
   // Once a round has tasks, leave out the users that it did not select. Their cells would seem to wait for a task.
-  if (cells.length === 0) {
+  if (cells.length === 0 && view.has.labels) {
     const idle = { share: 0, client: '' };
     for (const user of view.labelled.keys()) {
       cells.push({ user, state: 'labelled', ...idle, isHostile: view.attackers.has(user) });
@@ -173,7 +177,8 @@ export function currentTask(view: RunView, { client, progress }: RunClient): str
   return `${task.user}: ${ACTIVITIES.get(progress.phase) ?? progress.phase}`;
 }
 
-export function stateOf({ state }: TaskView, phase: string | undefined = undefined): UserState {
+export function stateOf({ state, code }: TaskView, phase: string | undefined = undefined): UserState {
+  if (code === EXCUSED) return 'excused';
   if (state === 'working') return phase === 'predict' ? 'predicting' : 'training';
   return state === 'submitted' ? 'uploaded' : state;
 }
@@ -202,6 +207,8 @@ export function statusText(view: RunView, round: RoundView | null): string {
   }
   if (round === null) return view.status === 'waiting' ? 'round 1 has not been started' : 'planning round 1';
   if (round.planned_at === null) return `planning round ${round.round}`;
+  const awaited = shortList(awaitedUsers(view, round.model === null ? 'update' : 'scores'), 3);
+  if (awaited !== '') return `round ${round.round} waits for ${round.model === null ? '' : 'the scores of '}${awaited}`;
   if (round.ended_at === null)
     return `training in round ${round.round} of ${view.has_stop_rule ? 'at most ' : ''}${view.rounds_planned}`;
   return round.model === null

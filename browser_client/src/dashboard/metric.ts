@@ -2,8 +2,9 @@
  * The metric by which the models of a run are compared: accuracy, or R² if they estimate a quantity. `Score.accuracy`
  * holds its value in both cases. Mirrors agents/core/views/metric.py.
  */
+import { scoredRounds } from '../runs/best';
 import { traitsOf } from '../runs/contents';
-import { classOf, keyOf, MEASURE_KEYS, measureOf, needsClasses, valueIn } from '../runs/criterion';
+import { classOf, criteriaIn, isNamed, keyOf, MEASURE_KEYS, measureOf, needsClasses, valueIn } from '../runs/criterion';
 import { displayName } from '../runs/details';
 import type { RunView } from '../runs/run_view';
 import { DEFAULT_KIND } from '../schemas/generated/constants';
@@ -16,7 +17,8 @@ export interface Metric {
   readonly name: string;
   /** What `change` counts, for labels. */
   readonly unitOfChange: string;
-  readonly isLessBetter: boolean;
+  /** Null if that is unknown. */
+  readonly isLessBetter: boolean | null;
   text(value: number | null): string;
   /** Format the difference between two values, with its sign. */
   change(difference: number): string;
@@ -45,6 +47,7 @@ export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 
 
 /** Return the metric of a criterion, with a name such as "mean F1" or "recall of fraud". */
 export function metricBy(criterion: string, kind: string): Metric {
+  if (isNamed(criterion)) return { ...formatted(MEASURES.loss), name: classOf(criterion), isLessBetter: null };
   if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
   const [metric, name] = [formatted(MEASURES[keyOf(criterion)]), classOf(criterion)];
   if (measureOf(criterion) === null) return metric;
@@ -53,15 +56,27 @@ export function metricBy(criterion: string, kind: string): Metric {
 
 /** Return whether a change is a gain or a loss. A change that is written as zero is neither. */
 export function toneOf(metric: Metric, change: number): 'gain' | 'loss' | undefined {
-  if (metric.change(Math.abs(change)) === metric.change(0)) return undefined;
+  if (metric.isLessBetter === null || metric.change(Math.abs(change)) === metric.change(0)) return undefined;
   return (metric.isLessBetter ? change < 0 : change > 0) ? 'gain' : 'loss';
 }
 
 /** Return what to show beside accuracy and loss: the run's criterion, or the mean recall if the accuracy hides it. */
 export function furtherCriterion({ best_by, has }: RunView, score: Score | undefined): string | null {
   if (needsClasses(best_by)) return best_by;
-  if (score === undefined || score.recall === null || !has.named_classes) return null;
+  if (score === undefined || score.recall === null || score.accuracy === null || !has.named_classes) return null;
   return score.accuracy - score.recall >= HIDDEN_GAP ? 'recall' : null;
+}
+
+/** Return the `criteriaIn` of the run's newest score, or the expected ones. The first is the run's main measure. */
+export function reportedCriteria(view: RunView): readonly [string, ...string[]] {
+  if (view.has.held_out) return [DEFAULT_CRITERION, 'loss'];
+  const score =
+    scoredRounds(view).at(-1)?.score ??
+    [...view.real_users.values()].flatMap(({ evaluations }) => [...evaluations.values()]).find((it) => it.score)?.score;
+  const [main = view.has.classes || view.has.quantity ? DEFAULT_CRITERION : 'loss', ...others] = score
+    ? criteriaIn(score)
+    : [];
+  return [main, ...others];
 }
 
 /** Return the criteria for which one of the runs has a curve, except the loss. */
@@ -69,14 +84,18 @@ export function criteriaOf(views: readonly RunView[]): readonly string[] {
   const all = new Set([...MEASURE_KEYS, ...views.map(({ best_by }) => best_by)].filter(needsClasses));
   const isKnown = (criterion: string): boolean =>
     views.some(({ base, best_by }) => criterion === best_by || valueIn(base, criterion, best_by) !== null);
-  return [DEFAULT_CRITERION, ...[...all].filter(isKnown)];
+  const reported = new Set(views.flatMap(reportedCriteria).filter((criterion) => criterion !== 'loss'));
+  return [...reported, ...[...all].filter(isKnown)];
 }
 
 /** Return the noun for the examples of a task type. */
 export const thingsOf = (kind: string): string => (traitsOf(kind).images ? 'images' : 'examples');
 
 /** Format a score without knowing the task type: "74.2%" or "R² 0.742". */
-export function scoreText({ accuracy, mean_absolute_error }: Score): string {
+export function scoreText(score: Score): string {
+  const { accuracy, mean_absolute_error } = score;
+  const [main = 'loss'] = criteriaIn(score);
+  if (accuracy === null) return `${metricBy(main, DEFAULT_KIND).name} ${plain(valueIn(score, main, main))}`;
   return mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;
 }
 

@@ -8,7 +8,7 @@ import { Playback } from '../runs/playback';
 import { readRecording, type RecordedRun } from '../runs/recording_file';
 import { CheckError } from '../schemas/checks';
 import { ROLES } from '../schemas/generated/constants';
-import type { RunLine } from '../schemas/generated/gateway';
+import type { RunLine, SiteState } from '../schemas/generated/gateway';
 import type { Photos } from '../schemas/generated/photos';
 import type { Ref } from '../schemas/generated/protocol';
 import type { UserSummary } from '../schemas/generated/results';
@@ -81,6 +81,8 @@ export class Model {
   /** Null until the gateway has sent the list. */
   runList: readonly RunLine[] | null = null;
   clients: readonly ClientLine[] | null = null;
+  /** The invited sites. Empty while their states are unknown. */
+  sites: readonly SiteState[] = [];
   readonly opened = new Map<string, OpenRun>();
   /** Examples that the person at this device has added to train on. */
   readonly own = new OwnData(
@@ -185,6 +187,11 @@ export class Model {
     return [...this.opened].filter(([, run]) => !isMissing(run)).map(([name]) => name);
   }
 
+  /** The listed runs except those at sites. A tab can neither train such a run nor start one like it. */
+  get runsForTabs(): readonly RunLine[] {
+    return (this.runList ?? []).filter(({ is_at_sites }) => !is_at_sites);
+  }
+
   /** Open files as recordings. If there is only one, show its run. */
   async openFiles(files: readonly File[]): Promise<void> {
     this.fileProblem = '';
@@ -256,8 +263,11 @@ export class Model {
       }
       const showsClients = view === 'run' || (view === 'runs' && this.runList?.length === 0);
       if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
+      // The states are an addition, and a proxy may not pass their path.
+      if (this.me.run === null) this.sites = await api.sites().catch(() => []);
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
+      this.sites = [];
       const refused = REFUSAL_CODES.includes(error.code);
       if (refused) this.#refreshAt = Infinity;
       this.link = { state: refused ? 'refused' : 'lost', code: error.code, problem: error.message };

@@ -1,7 +1,7 @@
 /** The gateway's HTTP API: the token's role, the lists of runs and clients, and operator commands. */
 import { authorizedFetch } from '../objects/requests';
 import { anything, type Check, type Checked, integer, list, record, text } from '../schemas/checks';
-import { RunLine } from '../schemas/generated/gateway';
+import { RunLine, SiteState } from '../schemas/generated/gateway';
 import { GatewayError, isOpen, Me, readAnswer } from './answers';
 
 export { GatewayError, type Me } from './answers';
@@ -40,6 +40,7 @@ export class GatewayApi {
 
   me = (): Promise<Me> => this.#request('me', Me);
   runs = (): Promise<readonly RunLine[]> => this.#request('runs', list(RunLine));
+  sites = (): Promise<readonly SiteState[]> => this.#request('sites', list(SiteState));
   clients = (): Promise<readonly ClientLine[]> => this.#request('clients', list(clientLine));
 
   get = <T>(path: string, check: Check<T>): Promise<T> => this.#request(path, check);

@@ -4,7 +4,7 @@ import { authorizedFetch } from '../objects/requests';
 import { type Offer as RunOffer, offerOf, readStatement } from '../privacy/offer';
 import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';
 import { explain } from '../privacy/wording';
-import { type Check, type Checked, list, named, optional, record, text, withDefault } from '../schemas/checks';
+import { type Check, type Checked, flag, list, named, optional, record, text, withDefault } from '../schemas/checks';
 import { PROTOCOL_VERSION, STEP } from '../schemas/generated/constants';
 import { ClientInfo } from '../schemas/generated/gateway';
 import { Ref, SignedStatement } from '../schemas/generated/protocol';
@@ -21,6 +21,7 @@ const RunLine = record({
   status: text(),
   helpers: optional(named(optional(SignedStatement))),
   artifacts: optional(Ref),
+  is_at_sites: withDefault(flag, false),
 });
 type RunLine = Checked<typeof RunLine>;
 /** The part of a manifest that gives the size of the download. */
@@ -74,7 +75,7 @@ export class Gateway {
 
   async runs(isForOneRun: boolean): Promise<Pick<Survey, 'open' | 'isOver'>> {
     const lines = await this.#get('runs', list(RunLine));
-    const open = lines.filter(isOpen);
+    const open = lines.filter((line) => isOpen(line) && !line.is_at_sites);
     return { open, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
   }
 

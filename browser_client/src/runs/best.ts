@@ -18,17 +18,25 @@ export function scoredRounds(view: RunView): ScoredRound[] {
     .sort((a, b) => a.round - b.round);
 }
 
+/** Return true if the models of two rounds were measured on the examples of the same users. */
+export const areComparable = ({ pooled }: RunView, a: number, b: number): boolean =>
+  pooled.get(a)?.join() === pooled.get(b)?.join();
+
 /**
  * Return the round with the best value of `best_by` on the selection half, then the lowest loss and number. If a round
  * has no halves, all examples decide, and the result has none either. Returns null before the first evaluation.
+ * Only rounds that are comparable with the newest one compete. Own code may lack the value: then none is best.
  */
 export function bestRound(view: RunView): ScoredRound | null {
-  const scored = scoredRounds(view);
+  const scored = scoredRounds(view)
+    .filter(({ round }, _, all) => areComparable(view, round, all.at(-1)!.round))
+    .filter(({ score }) => view.has.held_out || merit(score, view.best_by) > -Infinity);
   const rounds = scored.every(({ halves }) => halves !== null)
     ? scored
     : scored.map((each) => ({ ...each, halves: null }));
   const selection = ({ halves, score }: ScoredRound): Score => halves?.selection ?? score;
-  const order = (a: Score, b: Score): number => merit(b, view.best_by) - merit(a, view.best_by) || a.loss - b.loss;
+  const order = (a: Score, b: Score): number =>
+    merit(b, view.best_by) - merit(a, view.best_by) || merit(b, 'loss') - merit(a, 'loss');
   return rounds.sort((a, b) => order(selection(a), selection(b)))[0] ?? null;
 }
 

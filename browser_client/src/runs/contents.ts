@@ -37,6 +37,7 @@ export const contentsOf = ({ config, simulated }: DataOf<'fedbus.run.started'>):
   ...BEFORE_START,
   ...traitsOf(config.kind),
   predictions: simulated?.has_predictions ?? true,
+  ...(config.sites.length > 0 && { labels: false, held_out: false, predictions: false }),
   ...(config.protection && { user_figures: false, budget: true, helpers: config.protection.helpers }),
   backdoor: config.attack?.kind === 'backdoor',
 });

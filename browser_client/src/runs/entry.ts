@@ -3,11 +3,25 @@
  * events.
  */
 import { anything, type Check, type Checked, optional, parseJson, record, text } from '../schemas/checks';
-import { EVENTS, ReportedMetrics, UpdateSubmitted } from '../schemas/generated/events';
+import {
+  EVENTS,
+  LARGEST_LOSS,
+  ModelEvaluated,
+  ReportedMetrics,
+  type Score,
+  UpdateSubmitted,
+} from '../schemas/generated/events';
 
 const { run, round, user } = UpdateSubmitted.shape;
 const { predictions, losses: _, ...otherMetrics } = ReportedMetrics.shape;
 const predictionCount: Check<number> = (value, where) => predictions(value, where).length;
+
+/** Only real users can leave out the loss. Earlier versions wrote null for one that is not finite. */
+const evaluation: Check<ModelEvaluated> = (value, where) => {
+  const data = ModelEvaluated(value, where);
+  const finite = (score: Score): Score => ({ ...score, loss: score.loss ?? LARGEST_LOSS });
+  return data.users.length > 0 ? data : { ...data, base: finite(data.base), updated: finite(data.updated) };
+};
 
 /**
  * The data that the dashboard keeps of each type of event. A tab may hold a hundred thousand events, so it does not keep
@@ -15,6 +29,7 @@ const predictionCount: Check<number> = (value, where) => predictions(value, wher
  */
 const KEPT_FIELDS = {
   ...EVENTS,
+  'fedbus.model.evaluated': evaluation,
   'fedbus.task.assigned': record({ run, round, user }),
   'fedbus.update.submitted': record({
     ...UpdateSubmitted.shape,

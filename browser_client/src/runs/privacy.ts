@@ -75,7 +75,7 @@ export function privacyNotes(view: RunView): readonly string[] {
     notes.push(NOTES.assumed);
     if (view.router !== null) notes.push(NOTES.asynchronous);
   }
-  if (isLive) notes.push(NOTES.dataset);
+  if (isLive && view.has.labels) notes.push(NOTES.dataset);
   if (terms === null) return notes;
   if (terms.epsilon === null) return [...notes, NOTES.no_noise];
   if (epsilonOf(terms, 1) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);

@@ -4,6 +4,7 @@
  */
 import { NO_FAULT } from '../schemas/generated/constants';
 import {
+  EXCUSED,
   type Halves,
   type Progress,
   type RoundPrivacy,
@@ -193,7 +194,7 @@ export function isCounted(task: TaskView): boolean {
  */
 export function rejectedTasks(view: RoundView): readonly TaskView[] {
   if (view.rejections === 0 && view.refused === 0) return [];
-  return [...view.tasks.values()].filter(({ code }) => code !== null && !NO_FAULT.includes(code));
+  return [...view.tasks.values()].filter(({ code }) => code !== null && code !== EXCUSED && !NO_FAULT.includes(code));
 }
 
 /** Apply one event of this round, or an update of an earlier one that `RoundRouter` delivers to it. */
@@ -347,7 +348,8 @@ function lateRejectionOf(view: RoundView, user: string): readonly [string | null
 }
 
 function applyRejected(view: RoundView, data: DataOf<'fedbus.update.rejected'>, time: string): void {
-  if (!NO_FAULT.includes(data.code)) view.rejections += 1;
+  const isExcuse = data.attempt === EXCUSED;
+  if (!NO_FAULT.includes(data.code) && !isExcuse) view.rejections += 1;
   const isLate = data.round !== view.round;
   if (isLate && !view.tasks.has(data.user)) {
     if (data.code === 'refused' && isOpen(view)) view.excluded.add(data.user);
@@ -361,7 +363,7 @@ function applyRejected(view: RoundView, data: DataOf<'fedbus.update.rejected'>, 
     if (data.code === 'refused' && isOpen(view) && !isCounted(task)) view.excluded.add(data.user);
     if (task.submitted_at !== null || isLate) return;
     task.client = data.client;
-    reject(view, task, data.code, data.reason, time);
+    reject(view, task, isExcuse ? EXCUSED : data.code, data.reason, time);
   } else if (data.attempt === `seq-${view.sequences.get(data.user)}`) {
     if (isOpen(view) && isCounted(task)) leaveOut(view, task, data.code, data.reason, time);
     // The end of the round has left an outlier out, and this event has the reason.

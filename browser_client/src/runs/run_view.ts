@@ -9,6 +9,7 @@ import { BEFORE_START, contentsOf, hasUserPredictions, type RunContents } from '
 import { RunCost } from './cost';
 import type { KnownEvent, RoundEvent } from './entry';
 import { beginPrivacy, joinHelper, type Protection } from './privacy';
+import type { RealUser } from './real_users';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { RoundRouter } from './router';
 
@@ -53,6 +54,10 @@ export interface RunView {
   base_halves: Halves | null;
   /** The users whose examples are labelled. */
   readonly labelled: Set<string>;
+  /** The users who keep their examples, by name. */
+  readonly real_users: Map<string, RealUser>;
+  /** The real users whose scores are pooled in the evaluation of each round. */
+  readonly pooled: Map<number, readonly string[]>;
   readonly clients: Map<string, RunClient>;
   readonly rounds: Map<number, RoundView>;
   readonly cost: RunCost;
@@ -83,6 +88,8 @@ export function newRunView(run: string): RunView {
     base: null,
     base_halves: null,
     labelled: new Set(),
+    real_users: new Map(),
+    pooled: new Map(),
     clients: new Map(),
     rounds: new Map(),
     cost: new RunCost(),
@@ -94,14 +101,6 @@ export function newRunView(run: string): RunView {
 /** Return the round that was planned last. */
 export function currentRound(view: RunView): RoundView | null {
   return [...view.rounds.values()].filter(({ planned_at }) => planned_at !== null).at(-1) ?? null;
-}
-
-/** Return the accuracy on the held-out examples by round. Round 0 is the base model. */
-export function accuracyByRound(view: RunView): Map<number, number> {
-  const accuracy = new Map<number, number>();
-  if (view.base !== null) accuracy.set(0, view.base.accuracy);
-  for (const { round, score } of view.rounds.values()) if (score !== null) accuracy.set(round, score.accuracy);
-  return accuracy;
 }
 
 /**
@@ -165,6 +164,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       view.attackers = new Set(attackers);
       if (config.asynchronous) view.router = new RoundRouter(config.rounds, config.asynchronous.max_staleness);
       view.has = contentsOf(event.data);
+      for (const user of config.sites) view.real_users.set(user, { user, joined: null, evaluations: new Map() });
       beginPrivacy(view, event.data);
       break;
     }
@@ -180,7 +180,20 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       view.labelled.add(event.data.user);
       break;
     }
+    case 'fedbus.user.joined': {
+      const user = view.real_users.get(event.data.user);
+      if (user !== undefined) user.joined = event.data;
+      break;
+    }
+    case 'fedbus.user.evaluated':
+      view.real_users.get(event.data.user)?.evaluations.set(event.data.round, event.data);
+      break;
     case 'fedbus.model.evaluated':
+      if (event.data.users.length > 0) {
+        view.pooled.set(event.data.round, event.data.users);
+        // The loss decides if the users' own code does not report the run's criterion.
+        view.best_by = event.data.best_by;
+      }
       if (view.base === null) {
         view.base = event.data.base;
         view.base_halves = event.data.base_halves;
@@ -202,15 +215,16 @@ export function foldProgress(view: RunView, body: unknown): void {
 
 function isExpected(view: RunView, { type, data }: KnownEvent): boolean {
   if (data.run !== view.run) return false;
+  const isEvaluation = type === 'fedbus.model.evaluated' || type === 'fedbus.user.evaluated';
   if (view.finished_at !== null) {
-    if (type !== 'fedbus.model.evaluated') return false;
+    if (!isEvaluation) return false;
     return data.round === 0 || (view.rounds.get(data.round)?.model ?? null) !== null;
   }
   if (view.started_at === null || type === 'fedbus.run.started') {
     return view.started_at === null && type === 'fedbus.run.started';
   }
   if (!('round' in data)) return true;
-  return data.round >= (type === 'fedbus.model.evaluated' ? 0 : 1) && data.round <= view.rounds_planned;
+  return data.round >= (isEvaluation ? 0 : 1) && data.round <= view.rounds_planned;
 }
 
 function roundOf(view: RunView, number: number): RoundView {

@@ -93,6 +93,7 @@ export function trainsOnAll(start: RunStart | null): boolean {
 /** Return the label for the number of processed training examples, which includes each epoch and augmented copy. */
 export function processedLabel(start: RunStart | null): string {
   const settings = flatten(start?.config);
+  if (settings.has('sites')) return 'training examples';
   const epochs = settings.get('training.epochs') ?? '1';
   // Only misclassified images are augmented.
   const hasCopies = !settings.has('kind') && !trainsOnAll(start) && settings.get('training.augmentations') !== '0';

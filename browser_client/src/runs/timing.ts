@@ -119,13 +119,15 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
   const isSlow = usual !== null && seconds > usual;
   const stage = longestStage(round, isSlow ? others : []);
   if (stage !== null) {
-    sentences.push(`Most of the ${isSlow ? 'extra time' : 'time'} was spent ${ACTIVITIES[stage]}.`);
+    const activity = stage === 'training' && !round.has.predictions ? stage : ACTIVITIES[stage];
+    sentences.push(`Most of the ${isSlow ? 'extra time' : 'time'} was spent ${activity}.`);
   }
   if (round.extended_at.length > 0) {
     const times = round.extended_at.length === 1 ? 'once' : `${round.extended_at.length} times`;
     sentences.push(`Its deadline was extended ${times}, because too few updates had arrived.`);
   }
   const last = lastCountedTask(round);
+  if (last !== null && !round.has.labels) return [...sentences, `The last update came from ${last.user}.`];
   if (last !== null) sentences.push(...aboutLastUpdate(last, !round.has.user_figures));
   const clients = clientCount(round);
   const usualClients = median(others.map(clientCount).filter((count) => count > 0));

@@ -1,9 +1,12 @@
 import { describe, expect, test } from 'vitest';
+import { modelCurve } from '../../src/runs/curves';
 import { about } from '../../src/runs/durations';
 import { type TimeLeft, timeLeft } from '../../src/runs/pace';
-import { accuracyByRound, currentRound, foldProgress, newRunView, type RunView } from '../../src/runs/run_view';
+import { currentRound, foldProgress, newRunView, type RunView } from '../../src/runs/run_view';
 import { vectors } from '../vectors';
 import { foldStored, runJson, shownOf, type StoredEvent } from './views';
+
+const accuracyByRound = (view: RunView) => new Map(modelCurve(view, 'round', 'accuracy'));
 
 /** The expected time that round and run still take at `now`. All are in seconds. */
 interface Left extends TimeLeft {

@@ -25,7 +25,8 @@ const without = (object: object, ...keys: string[]): object =>
 
 /** Python leaves out the parts that a score does not have. */
 const scoreJson = (score: Score | null): object | null =>
-  score && Object.fromEntries(Object.entries(score).filter(([, value]) => value !== null));
+  score &&
+  Object.fromEntries(Object.entries(score).filter(([, value]) => !['null', '{}'].includes(JSON.stringify(value))));
 
 /** Round to microseconds, the precision of times. */
 const costJson = (cost: Cost): object => ({ ...cost, seconds: cost.seconds.toFixed(6) });
@@ -62,7 +63,7 @@ export function runJson(view: RunView): object {
   const best = bestRound(view);
   const latest = scoredRounds(view).at(-1);
   return {
-    ...without(view, 'router', 'simulated', 'attack', 'attackers', 'base_halves', 'protection'),
+    ...without(view, 'router', 'simulated', 'attack', 'attackers', 'base_halves', 'protection', 'real_users', 'pooled'),
     ...(view.protection?.terms && {
       privacy: {
         epsilon: epsilonSoFar(view),

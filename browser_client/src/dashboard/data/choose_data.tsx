@@ -17,7 +17,7 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
   const model = useModel();
   const { dataUpload: upload } = model;
   const [stored, setStored] = useState<DataList | null>(null);
-  const runs = [...new Set([...(model.runList ?? []).map(({ run }) => run), ...(like === '' ? [] : [like])])].reverse();
+  const runs = [...new Set([...model.runsForTabs.map(({ run }) => run), ...(like === '' ? [] : [like])])].reverse();
   const entries = stored?.entries.filter(({ phase }) => phase !== 'uploading') ?? [];
   useEffect(() => {
     const { api } = model;

@@ -148,7 +148,9 @@ function Comparison({ names, runs }: Compared): JSX.Element {
             format={chosen?.text ?? sharedText(kinds)}
             curves={scores}
           />
-          <LineChart title={`Loss by ${axis}`} xLabel={axis} format={(value) => toDecimals(value, 2)} curves={loss} />
+          {criterion !== 'loss' && (
+            <LineChart title={`Loss by ${axis}`} xLabel={axis} format={(value) => toDecimals(value, 2)} curves={loss} />
+          )}
           <LineChart title="Duration by round" xLabel="round" hasSeconds format={formatSeconds} curves={time} />
         </div>
       </Card>
@@ -227,8 +229,8 @@ function Results({ names, runs }: Compared): JSX.Element {
         return base === null || last === null ? '–' : metricOf(kind).change(last - base);
       }),
     ],
-    ...criteriaOf(views)
-      .filter(measureOf)
+    ...[...(views.some(({ best_by }) => best_by === 'loss') ? ['loss'] : []), ...criteriaOf(views)]
+      .filter((criterion) => criterion !== DEFAULT_CRITERION)
       .map((criterion) => [`latest ${metricBy(criterion, DEFAULT_KIND).name}`, latest(criterion)] as const),
     [isByAccuracy ? `best ${name}` : 'best model', views.map((view) => bestText(view, !isByAccuracy))],
     ...(views.some(({ protection }) => protection !== null) ? [['privacy', views.map(privacyText)] as const] : []),

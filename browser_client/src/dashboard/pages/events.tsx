@@ -3,7 +3,8 @@ import type { JSX } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { type Entry, idsOf, search } from '../../runs/entry';
 import type { Playback } from '../../runs/playback';
-import { BLANK_METRICS } from '../../schemas/generated/events';
+import { problemOf } from '../../runs/real_users';
+import { BLANK_METRICS, EXCUSED } from '../../schemas/generated/events';
 import type { Ref } from '../../schemas/generated/protocol';
 import { messageOf } from '../../training/engine';
 import { useModel, useRunName, useSections } from '../context';
@@ -264,6 +265,10 @@ function EventRow(props: {
 
 function toneOf({ type, event }: Entry): 'loss' | 'gain' | undefined {
   if (event?.type === 'fedbus.run.finished') return event.data.status === 'completed' ? 'gain' : 'loss';
+  if (event?.type === 'fedbus.user.joined') return event.data.problem === null ? undefined : 'loss';
+  if (event?.type === 'fedbus.user.evaluated') return undefined;
+  if (event?.type === 'fedbus.update.rejected' && event.data.attempt === EXCUSED) return undefined;
+  if (event?.type === 'fedbus.evaluation.failed' && event.data.reason.startsWith('no scores')) return undefined;
   return /rejected|failed/.test(type) ? 'loss' : /published|evaluated/.test(type) ? 'gain' : undefined;
 }
 
@@ -277,7 +282,12 @@ export function summaryOf(entry: Entry): string {
       return `${event.data.users} users, ${event.data.config.rounds} rounds`;
     case 'fedbus.update.submitted':
       return `${where} by ${event.data.client}`;
+    case 'fedbus.user.joined':
+      return `${where}: ${problemOf(event.data) || 'takes part'}`;
+    case 'fedbus.user.evaluated':
+      return `${where}: ${event.data.score ? scoreText(event.data.score) : problemOf(event.data)}`;
     case 'fedbus.update.rejected':
+      if (event.data.attempt === EXCUSED) return `${where} is excused: ${event.data.reason}`;
       return `${where}: ${event.data.reason} [${event.data.code}]`;
     case 'fedbus.round.planned':
       return `${where}: ${event.data.users} tasks${event.data.users === 0 ? `, ${event.data.carried} of earlier rounds` : ''}, quorum ${event.data.quorum}`;

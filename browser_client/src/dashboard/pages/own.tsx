@@ -15,8 +15,8 @@ const MAX_ENDED = 20;
 
 export function OwnPage(): JSX.Element {
   const model = useModel();
-  const open = openRuns(model.runList ?? []);
-  const ended = (model.runList ?? []).map(({ run }) => run).filter((run) => !open.includes(run));
+  const open = openRuns(model.runsForTabs);
+  const ended = model.runsForTabs.map(({ run }) => run).filter((run) => !open.includes(run));
   const [chosen, setChosen] = useState((model.route.view === 'own' && model.route.first) || '');
   const training = open.find((run) => run === model.own.run);
   const name = chosen || (training ?? open.at(-1) ?? ended.at(-1) ?? '');

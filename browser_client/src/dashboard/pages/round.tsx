@@ -1,8 +1,9 @@
 /** One round: how long each stage took and why, the timeline of each user, and rejected updates. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { areComparable } from '../../runs/best';
 import { hasUserPredictions } from '../../runs/contents';
-import { valueIn } from '../../runs/criterion';
+import { isNamed, valueIn } from '../../runs/criterion';
 import { formatSeconds } from '../../runs/durations';
 import {
   awaitedHelpers,
@@ -19,12 +20,13 @@ import { processedLabel } from '../../runs/settings_table';
 import { computationStart, explainRound, secondsBetween, secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
 import { ageOf, learningRateText, megabytes, quantity, stateOf, toSignificant } from '../format';
-import { errorText, furtherCriterion, metricBy, metricOf, thingsOf } from '../metric';
+import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { ClassMeasures } from '../parts/class_measures';
 import { Card, Chip, ExternalText, Figure, Heading, Link, markedIn, Notice } from '../parts/elements';
 import { Change } from '../parts/headline';
 import { epsilonText, HelperSteps } from '../parts/privacy';
+import { Sites } from '../parts/sites';
 import { LongList, Table, useFirstRows } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import type { Route } from '../route';
@@ -59,11 +61,14 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const things = thingsOf(view.kind);
   const own = ownAccuracyByRound(view);
   const further = furtherCriterion(view, round.score ?? undefined);
+  const [main, ...others] = reportedCriteria(view);
+  const isUnscored = phase === 'published' && run.playback.latest('evaluation.failed', number) !== null;
   const cost = view.cost.rounds.get(number);
   if (view.rounds_planned > 0 && number > roundsNeeded(view)) {
     return <Notice title={`Round ${number}`}>This run has only {quantity(roundsNeeded(view), 'rounds')}.</Notice>;
   }
-  const phaseText = awaitedHelpers(round).length > 0 ? 'waiting for helpers' : PHASE_TEXTS[phase];
+  const phaseText =
+    awaitedHelpers(round).length > 0 ? 'waiting for helpers' : isUnscored ? 'no scores' : PHASE_TEXTS[phase];
   return (
     <>
       <Heading title={`Round ${number}`}>
@@ -76,20 +81,17 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         </span>
       </Heading>
       <dl class="figures">
-        {further !== null && (
-          <Change
-            metric={metricBy(further, view.kind)}
-            label={`${metricBy(further, view.kind).name} on held-out ${things} after this round`}
-            value={valueIn(round.score, further, view.best_by)}
-            before={valueIn(before, further, view.best_by)}
-          />
+        {(isUnscored ? [] : [...(further === null ? [] : [further]), main, ...others.filter(isNamed)]).map(
+          (criterion) => (
+            <Change
+              key={criterion}
+              metric={metricBy(criterion, view.kind)}
+              label={`${metricBy(criterion, view.kind).name} on held-out ${things} after this round`}
+              value={valueIn(round.score, criterion, view.best_by)}
+              before={areComparable(view, number - 1, number) ? valueIn(before, criterion, view.best_by) : null}
+            />
+          ),
         )}
-        <Change
-          metric={metric}
-          label={`${metric.name} on held-out ${things} after this round`}
-          value={round.score?.accuracy}
-          before={before?.accuracy}
-        />
         {own.has(number) && (
           <Change
             metric={metric}
@@ -136,7 +138,8 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         <>
           {round.has.helpers.length > 0 && <HelperSteps view={view} round={round} />}
           <RejectedUpdates round={round} />
-          <Card title="Users" id="users">
+          {view.real_users.size > 0 && round.planned_at !== null && <Sites run={run} until={number} />}
+          <Card title={view.has.labels ? 'Users' : 'Timeline'} id="users">
             {round.tasks.size === 0 ? (
               <p class="lead">
                 {round.users > 0 && round.planned_at !== null && view.router !== null
@@ -276,7 +279,11 @@ function Waterfall({ round, version, now }: { round: RoundView; version: number;
           </select>
         </label>
         <ul class="key" aria-hidden="true">
-          <li data-part="waited">{round.has.user_figures ? 'waiting for a client' : 'from the task to its update'}</li>
+          <li data-part="waited">
+            {round.has.user_figures
+              ? `waiting for ${round.has.labels ? 'a client' : 'the site'}`
+              : 'from the task to its update'}
+          </li>
           {hasUserPredictions(round.has) && <li data-part="predicted">predicting</li>}
           {round.has.user_figures && <li data-part="trained">training</li>}
           {round.refused + round.rejections > 0 && <li data-part="refused">rejected</li>}
@@ -316,7 +323,7 @@ function Timeline(props: { task: TaskView; from: number; to: number; hasTimes: b
   );
   const seconds = secondsBetween(task.assigned_at, task.submitted_at ?? task.refused_at);
   const state = stateOf(task);
-  const by = [ageOf(task), task.client].filter((text) => text !== '').join(', ');
+  const by = [ageOf(task), task.client].filter((text) => text !== '' && text !== task.user).join(', ');
   return (
     <Link to={link} class="fall">
       <b>{task.user}</b>
@@ -326,11 +333,13 @@ function Timeline(props: { task: TaskView; from: number; to: number; hasTimes: b
         title={task.code === null ? state : `${state}: ${task.code}`}
       />
       <span class="track">
-        {rejected === null ? part('waited', assigned, began ?? to) : part('refused', assigned, rejected)}
+        {rejected === null
+          ? part('waited', assigned, began ?? to)
+          : part(state === 'excused' ? 'waited' : 'refused', assigned, rejected)}
         {hasTimes && submitted !== null && part('predicted', began!, Math.max(began!, trainingStart))}
         {hasTimes && submitted !== null && part('trained', Math.max(began!, trainingStart), submitted)}
       </span>
-      <span class="seconds">{seconds === null ? state : formatSeconds(seconds)}</span>
+      <span class="seconds">{seconds === null || state === 'excused' ? state : formatSeconds(seconds)}</span>
       <span class="by" title={by}>
         {by}
       </span>

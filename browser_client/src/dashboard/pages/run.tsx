@@ -1,14 +1,13 @@
 /** One run: the quality of its model, the progress of the current round, and its clients. */
 import type { JSX } from 'preact';
 import { bestRound, scoredRounds } from '../../runs/best';
-import { valueIn } from '../../runs/criterion';
+import { isNamed, valueIn } from '../../runs/criterion';
 import { displayName } from '../../runs/details';
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
 import { absentHelpers } from '../../runs/privacy';
 import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
 import {
-  accuracyByRound,
   currentRound,
   measuresOwn,
   ownAccuracyByRound,
@@ -34,7 +33,7 @@ import {
   statusText,
   toDecimals,
 } from '../format';
-import { errorText, furtherCriterion, metricBy, metricOf, thingsOf } from '../metric';
+import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { Curves } from '../parts/charts';
 import { Classes, Confusion } from '../parts/classes';
@@ -44,6 +43,7 @@ import { Headline } from '../parts/headline';
 import { ManageRun } from '../parts/manage_run';
 import { hasPhotos, RunPhotos } from '../parts/photos';
 import { epsilonText, MaskedChip, Privacy } from '../parts/privacy';
+import { Sites, useConnections } from '../parts/sites';
 import { Table, useFirstRows, usePage } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import { UserResults } from '../parts/user_results';
@@ -62,7 +62,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const { view } = playback;
   const round = currentRound(view);
   const { value: details, isLoading } = useDetails(run);
-  const isCompared = accuracyByRound(view).size > 1;
+  const isCompared = scoredRounds(view).length > 1;
   const sections = useSections(5);
   return (
     <>
@@ -74,12 +74,13 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
         <Privacy view={view} />
         {playback.isLive && hasPhotos(run) && <RunPhotos key={name} run={run} />}
         <div class="columns wide-first">
-          {sections > 1 && <Curves view={view} />}
+          {sections > 1 && (view.has.held_out || view.base !== null ? <Curves view={view} /> : <NoScores run={run} />)}
           {sections > 2 && <CurrentRound run={run} round={round} />}
         </div>
       </div>
       {sections > 3 && (
         <>
+          {view.real_users.size > 0 && <Sites run={run} />}
           {view.finished_at !== null && roundsDone(view) > 0 && <Downloads run={run} />}
           <Rounds view={view} />
           {isCompared && details === null && isLoading && <ReservedCards />}
@@ -89,12 +90,12 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
             )}
             {details !== null && isCompared && <Confusion details={details} hasClasses={view.has.classes} />}
           </div>
-          {isCompared && <UserResults run={run} details={details} isLoading={isLoading} />}
+          {isCompared && view.has.labels && <UserResults run={run} details={details} isLoading={isLoading} />}
         </>
       )}
       {sections > 4 && (
         <div class="columns">
-          <Clients view={view} />
+          {view.has.labels && <Clients view={view} />}
           <Card
             title="Latest events"
             aside={<Link to={{ view: 'events', run: name, filter: '', sequence: null }}>All events</Link>}
@@ -111,6 +112,24 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
+/** Say why a run of real users has no pooled scores. */
+function NoScores({ run: { playback } }: { run: OpenRun }): JSX.Element {
+  const failure = playback.latestData('fedbus.evaluation.failed');
+  const pending =
+    playback.view.finished_at === null
+      ? 'The curves begin when every site has measured the base model or is excused.'
+      : 'The run ended before all sites had measured a model.';
+  return (
+    <Card title="Scores" id="no-scores">
+      <p class="lead">
+        <ExternalText>
+          {failure ? `${asSentence(failure.reason)} Training does not need scores.` : pending}
+        </ExternalText>
+      </p>
+    </Card>
+  );
+}
+
 function RunHeading({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
   const model = useModel();
@@ -120,7 +139,12 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
     view.started_at === null
       ? null
       : ((view.finished_at ? Date.parse(view.finished_at) : now) - Date.parse(view.started_at)) / 1000;
-  const left = timeLeft(view, now).run;
+  const connections = useConnections(run);
+  // Nobody knows when an absent site returns.
+  const areAllThere = [...view.real_users].every(
+    ([user, { joined }]) => joined?.problem === null && connections.get(user) === 'connected',
+  );
+  const left = areAllThere ? timeLeft(view, now).run : null;
   return (
     <Heading title={name}>
       <Chip kind={view.status}>{view.status}</Chip>
@@ -145,7 +169,9 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
         )}
       </span>
       <span class="actions">
-        {run.feed !== null && view.has.images && <Link to={{ view: 'own', first: name }}>Try a photo</Link>}
+        {run.feed !== null && view.has.images && view.has.labels && (
+          <Link to={{ view: 'own', first: name }}>Try a photo</Link>
+        )}
         <Link to={{ view: 'settings', run: name }}>Settings</Link>
         {run.feed !== null && run.playback.isLive && <ManageRun run={run} />}
       </span>
@@ -166,8 +192,8 @@ function Subject({ run }: { run: OpenRun }): JSX.Element {
       : shortList(classes.map(displayName), 3));
   const noise = Number(settings.get('labelling.error_rate') ?? 0);
   const facts = {
-    Model: manifest?.name ?? NONE,
-    Data: `${thingsOf(kind)} of ${quantity(users, 'users')}${names ? ` (${names})` : ''}`,
+    Model: manifest?.name ?? (has.labels ? NONE : has.subject),
+    Data: `${thingsOf(kind)} ${has.labels ? `of ${quantity(users, 'users')}` : `that stay at ${quantity(users, 'sites')}`}${names ? ` (${names})` : ''}`,
     Labels: noise > 0 ? `${percent(noise)} wrong on purpose` : settings.get('labelling.model'),
     Strategy: settings.get('strategy'),
   };
@@ -194,7 +220,9 @@ function Ended({ view }: { view: RunView }): JSX.Element | null {
       <p class="banner" data-kind="done" id="ended">
         <b>The run is complete {done === 0 ? 'without any round' : `after ${quantity(done, 'rounds')}`}.</b>{' '}
         {view.reason !== '' && <ExternalText>{asSentence(view.reason)}</ExternalText>}
-        {view.has_stop_rule && ' The result is measured on the report half, which took no part in stopping.'}
+        {view.has_stop_rule &&
+          view.base_halves !== null &&
+          ' The result is measured on the report half, which took no part in stopping.'}
       </p>
     );
   }
@@ -213,6 +241,13 @@ function Ended({ view }: { view: RunView }): JSX.Element | null {
 function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
   const name = useRunName();
   const { view } = run.playback;
+  if (round === null && !view.has.labels) {
+    return (
+      <Card title="Round 1">
+        <p class="lead">{beforeRounds(view)}</p>
+      </Card>
+    );
+  }
   if (round === null) {
     const done = view.labelled.size;
     return (
@@ -240,8 +275,8 @@ function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null })
 function beforeRounds(view: RunView): string {
   const { finished_at, rounds } = view;
   if (finished_at !== null) return 'The run ended before its first round.';
-  if (rounds.size > 0 && absentHelpers(view).length > 0) return 'Round 1 also needs all helpers to join.';
-  if (rounds.size > 0) return 'Round 1 starts automatically after that.';
+  if (rounds.size > 0 && absentHelpers(view).length > 0) return 'Round 1 needs all helpers to join.';
+  if (rounds.size > 0) return `Round 1 starts automatically${view.has.labels ? ' after that' : ''}.`;
   return 'An administrator has to start round 1.';
 }
 
@@ -249,7 +284,7 @@ function beforeRounds(view: RunView): string {
 export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
   const now = useModel().timeOf(run.playback);
   const received = countedUpdates(round);
-  const left = round.ended_at === null ? timeLeft(run.playback.view, now).round : null;
+  const left = round.ended_at === null && round.has.labels ? timeLeft(run.playback.view, now).round : null;
   const rejected = rejectedTasks(round).length;
   return (
     <>
@@ -269,7 +304,11 @@ export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.
         {round.ended !== '' && (
           <>
             {round.failed ? ' · failed: ' : ' · closed: '}
-            <ExternalText>{endReason(round.ended)}</ExternalText>
+            <ExternalText>
+              {round.ended === 'all' && !round.has.labels && round.missing
+                ? 'no site was still awaited'
+                : endReason(round.ended)}
+            </ExternalText>
             {round.leavesLate && (round.missing ?? 0) > 0 && `, ${quantity(round.missing!, 'tasks')} still open`}
           </>
         )}
@@ -293,19 +332,22 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const things = thingsOf(view.kind);
   const { has } = view;
   const further = furtherCriterion(view, scoredRounds(view).at(-1)?.score);
+  const reported = has.held_out || view.base !== null ? reportedCriteria(view) : ([] as string[]);
+  const named = reported.filter(isNamed);
   const head = [
     'Round',
     further !== null && capital(metricBy(further, view.kind).name),
-    has.classes
-      ? {
-          text: (
-            <>
-              <span>Held-out</span> {things}
-            </>
-          ),
-          title: `Accuracy on held-out ${things}`,
-        }
-      : capital(metric.name),
+    reported.includes('accuracy') &&
+      (has.classes && has.held_out
+        ? {
+            text: (
+              <>
+                <span>Held-out</span> {things}
+              </>
+            ),
+            title: `Accuracy on held-out ${things}`,
+          }
+        : capital(metric.name)),
     measuresOwn(view) && {
       text: `Own ${things}`,
       title: `Accuracy on the users' own ${things}. The next round measures it.`,
@@ -315,11 +357,19 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
       text: 'Backdoor',
       title: 'Images with the patch that the model takes for the target class of the backdoor',
     },
-    'Loss',
+    reported.includes('loss') && 'Loss',
+    ...named.map((each) => metricBy(each, view.kind).name),
+    view.pooled.size > 0 && {
+      text: 'Scored at',
+      title: 'Only rounds with the same sites as the newest one compete for the best',
+    },
     'Updates',
     'Rejected',
     has.user_figures
-      ? { text: 'Trained on', title: 'Examples that training processed, including augmented copies' }
+      ? {
+          text: 'Trained on',
+          title: `Examples that training processed${has.labels ? ', including augmented copies' : ''}`,
+        }
       : 'ε so far',
     { text: 'MB up', title: 'Megabytes that all users together sent' },
     { text: 'MB down', title: 'Megabytes that all users together received' },
@@ -328,6 +378,7 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const row = (round: RoundView): JSX.Element => {
     const seconds = roundSeconds(round);
     const rejected = rejectedTasks(round).length;
+    const pooled = view.pooled.get(round.round);
     const cost = view.cost.rounds.get(round.round);
     return (
       <tr key={round.round}>
@@ -342,11 +393,17 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
           )}
         </th>
         {further !== null && <td>{metricBy(further, view.kind).text(valueIn(round.score, further, view.best_by))}</td>}
-        <td>{round.failed ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
+        {reported.includes('accuracy') && (
+          <td>{round.failed ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
+        )}
         {measuresOwn(view) && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
         {has.quantity && <td>{errorText(round.score?.mean_absolute_error)}</td>}
         {has.backdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
-        <td>{toDecimals(round.score?.loss ?? null, 3)}</td>
+        {reported.includes('loss') && <td>{toDecimals(round.score?.loss ?? null, 3)}</td>}
+        {named.map((each) => (
+          <td key={each}>{toDecimals(valueIn(round.score, each, view.best_by), 3)}</td>
+        ))}
+        {view.pooled.size > 0 && <td title={pooled?.join(', ')}>{pooled ? quantity(pooled.length, 'sites') : NONE}</td>}
         <td>
           {countedUpdates(round)} / {round.users}
         </td>
@@ -373,14 +430,14 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   );
 }
 
-function TotalCost({ view: { cost, simulated } }: { view: RunView }): JSX.Element | null {
+function TotalCost({ view: { cost, simulated, has } }: { view: RunView }): JSX.Element | null {
   if (cost.rounds.size === 0) return null;
   const { bytes_up, bytes_down, seconds } = cost.total;
   return (
     <p class="lead" id="cost">
       Cost of {quantity(cost.rounds.size, 'rounds')}: {megabytes(bytes_up)} MB up, {megabytes(bytes_down)} MB down, and{' '}
       {formatSeconds(seconds)}
-      {simulated?.devices && ' of virtual time'} without labelling and evaluation.
+      {simulated?.devices && ' of virtual time'} without {has.labels && 'labelling and '}evaluation.
     </p>
   );
 }

@@ -13,6 +13,7 @@ import { metricBy, metricOf, sharedName, toneOf } from '../metric';
 import { isMissing } from '../model';
 import { Bar, Card, Chip, ExternalText, FileButton, Heading, Link } from '../parts/elements';
 import { MaskedChip } from '../parts/privacy';
+import { InvitedSites } from '../parts/sites';
 import { Table, useFirstRows } from '../parts/tables';
 import { MAX_RUNS } from './compare';
 import { Invitation } from './train';
@@ -67,7 +68,8 @@ export function RunsPage(): JSX.Element {
           {more}
         </section>
       )}
-      {model.runList?.length === 0 && (
+      <InvitedSites />
+      {model.runList?.length === 0 && model.sites.length === 0 && (
         <div class="columns">
           <NoRuns />
           {model.clients !== null && <Devices clients={model.clients} />}
@@ -138,7 +140,7 @@ function Line(props: {
           <>
             <ExternalText>{metricBy(further, kind).name}</ExternalText>{' '}
             {metricBy(further, kind).text(line.further_value)}
-            <small class="best">accuracy {metric.text(accuracy)}</small>
+            {accuracy !== null && <small class="best">accuracy {metric.text(accuracy)}</small>}
           </>
         ) : (
           <>
@@ -153,7 +155,7 @@ function Line(props: {
           </small>
         )}
       </td>
-      <td class="wide">{counted(users)}</td>
+      <td class="wide">{line.is_at_sites ? quantity(users, 'sites') : counted(users)}</td>
       <td title={new Date(started).toLocaleString()}>{duration((now - Date.parse(started)) / 1000)} ago</td>
     </tr>
   );

@@ -36,7 +36,7 @@ export function TrainPage(): JSX.Element {
   };
   const isForbidden = model.me !== null && !model.hasRole('train');
   const running = participation?.view.running === true;
-  const open = openRuns(model.runList ?? []);
+  const open = openRuns(model.runsForTabs);
   const isIdle = model.runList !== null && open.length === 0;
   const shown = participation?.view.shown ?? null;
   const consent = useConsent();

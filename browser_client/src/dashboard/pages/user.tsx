@@ -25,6 +25,7 @@ import type { OpenRun } from '../model';
 import { LineChart } from '../parts/charts';
 import { Banner, Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
 import { classNameOf, Gallery, ImageCanvas } from '../parts/gallery';
+import { Sites } from '../parts/sites';
 import { AuditLink } from './audit';
 import { EventList } from './events';
 
@@ -59,7 +60,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
         {view.attackers.has(user) && <Chip kind="attack">hostile</Chip>}
         <span class="soft">
           {STATE_MEANINGS[state]}
-          {task.client !== '' && (
+          {task.client !== '' && has.labels && (
             <>
               {' · '}
               <ExternalText>{task.client}</ExternalText>
@@ -67,7 +68,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
           )}
         </span>
       </Heading>
-      {task.code !== null && (
+      {task.code !== null && state !== 'excused' && (
         <Banner id="why">
           <b>An update was rejected:</b> <ExternalText>{task.reason}</ExternalText> <code>{task.code}</code>
         </Banner>
@@ -85,10 +86,12 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
         </p>
       )}
       {has.user_figures ? <Metrics run={run} task={task} update={update} /> : <Masked task={task} update={update} />}
-      {isCounted(task) && update?.metrics.own_examples !== true && (
+      {isCounted(task) && has.labels && update?.metrics.own_examples !== true && (
         <AuditLink run={run} round={roundNumber} user={user} />
       )}
-      {update?.metrics.own_examples === true ? (
+      {!has.labels ? (
+        <Sites run={run} until={roundNumber} only={user} />
+      ) : update?.metrics.own_examples === true ? (
         <Card title="Examples">
           <p class="lead">
             The client reported no predictions. It trained on its own examples, which stayed in its browser, or with its
@@ -102,7 +105,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
       )}
       {sections > 1 && (
         <div class="columns">
-          {update !== null && has.user_figures && <Training update={update} />}
+          {update !== null && has.user_figures && has.labels && <Training update={update} />}
           {task.norm !== null && <Norm task={task} round={round} />}
         </div>
       )}
@@ -141,7 +144,10 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
         />
       )}
       <Figure value={isSubmitted ? counted(task.trained_images) : '–'} label={processedLabel(runStartOf(run))} />
-      <Figure value={waited === null ? '–' : formatSeconds(waited)} label="waiting time for a client" />
+      <Figure
+        value={waited === null ? '–' : formatSeconds(waited)}
+        label={`waiting time for ${run.playback.view.has.labels ? 'a client' : 'the site'}`}
+      />
       <Figure value={isSubmitted ? formatSeconds(task.predict_s + task.train_s) : '–'} label="computation time" />
       <Figure value={update === null ? '–' : byteSize(update.update.size)} label="size of the uploaded update" />
     </dl>

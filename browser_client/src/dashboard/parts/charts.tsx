@@ -10,7 +10,7 @@ import { duration, formatSeconds } from '../../runs/durations';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { capital, toDecimals } from '../format';
-import { criteriaOf, metricBy, thingsOf } from '../metric';
+import { criteriaOf, metricBy, reportedCriteria, thingsOf } from '../metric';
 import { Card, Choice } from './elements';
 import { Head } from './tables';
 import uPlot from 'uplot';
@@ -52,6 +52,7 @@ interface Props {
   readonly format: (value: number) => string;
   /** End of the x axis, which may be beyond the last point. */
   readonly end?: number | undefined;
+  readonly height?: number | undefined;
 }
 
 /** Draw the curves, or say that they have no points. */
@@ -63,7 +64,7 @@ export const LineChart = (props: Props): JSX.Element =>
   );
 
 function Plot(props: Props): JSX.Element {
-  const { title, xLabel, curves, format, end } = props;
+  const { title, xLabel, curves, format, end, height = HEIGHT } = props;
   const container = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot | null>(null);
   const data = aligned(curves, end);
@@ -81,7 +82,7 @@ function Plot(props: Props): JSX.Element {
       chart.current = new uPlot(options(props, element), latest.current as uPlot.AlignedData, element);
     };
     draw();
-    const observer = new ResizeObserver(() => chart.current?.setSize({ width: element.clientWidth, height: HEIGHT }));
+    const observer = new ResizeObserver(() => chart.current?.setSize({ width: element.clientWidth, height }));
     observer.observe(element);
     scheme.addEventListener('change', draw);
     return () => {
@@ -132,7 +133,7 @@ export function aligned(curves: readonly Curve[], end?: number): (number | null)
   return [sorted, ...columns];
 }
 
-function options({ curves, xLabel, hasSeconds, format }: Props, element: HTMLElement): uPlot.Options {
+function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props, element: HTMLElement): uPlot.Options {
   const style = getComputedStyle(element);
   const colour = (name: string): string => style.getPropertyValue(`--${name}`);
   const font = `12px ${style.fontFamily}`;
@@ -144,7 +145,7 @@ function options({ curves, xLabel, hasSeconds, format }: Props, element: HTMLEle
   };
   return {
     width: element.clientWidth || 300,
-    height: HEIGHT,
+    height,
     ms: 1,
     cursor: { points: { size: 8 }, drag: { x: false, y: false } },
     legend: { live: true, markers: { dash: (_, series) => (curves[series - 1]?.dashed ? 'dashed' : 'solid') } },
@@ -206,12 +207,12 @@ function showLatest(chart: uPlot): void {
 
 /**
  * Return the range of the y axis: from the lowest to the highest value, with a margin of at least 0.005 on both sides.
- * It never begins below 0.
+ * It begins below 0 only for a negative value.
  */
 function yRange(low: number | null, high: number | null): [number, number] {
   if (low === null || high === null) return [0, 1];
   const margin = Math.max(0.1 * (high - low), 0.005);
-  return [Math.max(0, low - margin), high + margin];
+  return [Math.max(low < 0 ? -Infinity : 0, low - margin), high + margin];
 }
 
 /** Number of rounds by which the x axis of a run grows at a time. */
@@ -228,6 +229,7 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
   const metric = metricBy(criterion, view.kind);
   const end = axis === 'round' ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
   const things = thingsOf(view.kind);
+  const hasSecond = criterion !== 'loss' && reportedCriteria(view).includes('loss');
   const chart = (
     name: string,
     colour: string,
@@ -245,7 +247,7 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
         end={end}
         format={format}
         curves={[
-          { name: `held-out ${things}`, colour, points },
+          { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour, points },
           { name: 'base model', colour: 'soft', points: base, dashed: true },
           ...(own.length > 0 ? [{ name: `own ${things}`, colour: 'good', points: own }] : []),
         ]}
@@ -254,7 +256,7 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
   };
   return (
     <Card
-      title={`${capital(metric.name)} and loss`}
+      title={`${capital(metric.name)}${hasSecond ? ' and loss' : ''}`}
       aside={
         <div class="tools">
           {choice}
@@ -270,7 +272,7 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
           modelCurve(view, axis, criterion),
           criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [],
         )}
-        {chart('Loss', 'second', (value) => toDecimals(value, 2), modelCurve(view, axis, 'loss'))}
+        {hasSecond && chart('Loss', 'second', (value) => toDecimals(value, 2), modelCurve(view, axis, 'loss'))}
       </div>
     </Card>
   );
@@ -278,13 +280,15 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
 
 /**
  * Return the criterion of curves, and the list to choose it from if there are several. At first it is the `best_by`
- * that the runs share. The loss is no choice, because it always has a chart.
+ * that the runs share. By default the loss is no choice, because it has its own chart.
  */
-export function useCriterion(views: readonly RunView[]): readonly [string, JSX.Element | null] {
+export function useCriterion(
+  views: readonly RunView[],
+  criteria = criteriaOf(views),
+): readonly [string, JSX.Element | null] {
   const [chosen, setChosen] = useState('');
-  const criteria = criteriaOf(views);
   const isShared = (each: string): boolean => views.every(({ best_by }) => best_by === each);
-  const criterion = criteria.includes(chosen) ? chosen : (criteria.find(isShared) ?? DEFAULT_CRITERION);
+  const criterion = criteria.includes(chosen) ? chosen : (criteria.find(isShared) ?? criteria[0] ?? 'loss');
   const list = (
     <select aria-label="Metric" value={criterion} onChange={(event) => setChosen(event.currentTarget.value)}>
       {criteria.map((each) => (

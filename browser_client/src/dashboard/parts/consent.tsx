@@ -30,8 +30,8 @@ export const obstacleOf = (terms: Terms | null, policy: Policy, own: boolean): s
 
 /** Explain all open runs, because the tab gets tasks from each. Plain runs on the server's examples share one text. */
 export function OpenRunsConsent(): JSX.Element {
-  const { runList, own } = useModel();
-  const open = openRuns(runList ?? []);
+  const { runList, runsForTabs, own } = useModel();
+  const open = openRuns(runsForTabs);
   const plain = open.filter((run) => run !== own.run && runList!.find((line) => line.run === run)!.helpers === null);
   return (
     <FoldingCard title={TITLE} id="privacy">

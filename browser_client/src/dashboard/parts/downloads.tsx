@@ -18,7 +18,8 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
-  const round = bestRound({ ...view, base: null })?.round ?? roundsDone(view);
+  const best = bestRound({ ...view, base: null });
+  const round = best?.round ?? roundsDone(view);
   const isServed = run.feed !== null && model.me?.run === null;
   const mayTrain = isServed && model.hasRole('train');
   const save = async (path: string): Promise<void> => {
@@ -41,7 +42,11 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   );
   const buttons = (
     <div class="tools">
-      {mayTrain && button(`Model of round ${round} (ONNX)`, `rounds/${round}/model.zip`)}
+      {mayTrain &&
+        button(
+          `Model of round ${round}${view.has.classes || view.has.quantity ? ' (ONNX)' : ''}`,
+          `rounds/${round}/model.zip`,
+        )}
       {(isServed || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
       {isServed && button('Report', 'report.html')}
       {mayTrain && hasPhotos(run) && button('Report with photos', 'report-with-photos.html')}
@@ -53,7 +58,8 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       <div role="status">{busy !== '' && 'Preparing the file …'}</div>
       <Problem>{problem}</Problem>
       <p class="lead">
-        <code>{`fedbus model export ${name} --round ${round} -o model`}</code> writes the best trained model.{' '}
+        <code>{`fedbus model export ${name} --round ${round} -o model`}</code> writes the {best ? 'best' : 'last'}{' '}
+        trained model.{' '}
         {!isServed && !run.table && (
           <>
             <code>fedbus report {name}</code> writes a report, which offers the table.{' '}

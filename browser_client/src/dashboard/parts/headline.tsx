@@ -1,24 +1,29 @@
 /** The figures at the top of a run's page. Where the accuracy says little, they begin with what says more. */
 import type { JSX } from 'preact';
-import { bestRound, isIndependent, resultOf, type ScoredRound, scoredRounds } from '../../runs/best';
+import { areComparable, bestRound, isIndependent, resultOf, type ScoredRound, scoredRounds } from '../../runs/best';
 import { leadingClasses, meansOf, type MeasuredClass, measuredClasses, rareClasses } from '../../runs/class_measures';
-import { type ClassMeasure, merit, valueIn } from '../../runs/criterion';
+import { type ClassMeasure, isNamed, merit, valueIn } from '../../runs/criterion';
 import { changes, type ClassResults } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
 import { ownAccuracyByRound, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
-import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { counted, NONE, quantity, roundName, roundsText } from '../format';
-import { errorText, type Metric, metricBy, metricOf, thingsOf, toneOf } from '../metric';
+import { errorText, type Metric, metricBy, metricOf, reportedCriteria, thingsOf, toneOf } from '../metric';
 import { Figure } from './elements';
 
 /** With fewer held-out examples, a single one changes the accuracy by more than a point. */
 const FEW_EXAMPLES = 100;
+/** Most figures for the named means of the users' own code. The curves and the table of rounds have all. */
+const MAX_NAMED_MEANS = 2;
 
 export function Headline({ view, details }: { view: RunView; details: ClassResults | null }): JSX.Element {
-  const { best_by, kind } = view;
+  const { kind, has } = view;
+  const [main, ...others] = reportedCriteria(view);
   const scored = scoredRounds(view);
   const [base, latest, best] = [scored[0], scored.at(-1), bestRound(view)];
+  const best_by = best === null && !has.held_out ? main : view.best_by;
+  const hasChange = latest !== base && areComparable(view, 0, latest!.round);
+  const pooled = latest && view.pooled.get(latest.round);
   const metric = metricOf(kind);
   const things = thingsOf(kind);
   const rounds = [...view.rounds.values()];
@@ -37,11 +42,11 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
       metric={metricBy(criterion, kind)}
       label={`${metricBy(criterion, kind).name} on ${on(latest)}${ofModel(latest?.round)}`}
       value={valueOf(latest, criterion)}
-      before={latest === base ? null : valueOf(base, criterion)}
+      before={hasChange ? valueOf(base, criterion) : null}
     />
   );
-  const ofClasses = details !== null && view.has.classes ? classFigures(view, details, latest?.round) : [];
-  const isOrdinary = ofClasses.length === 0 && best_by === DEFAULT_CRITERION && !view.has_stop_rule;
+  const ofClasses = details !== null && view.has.classes ? classFigures(view, details, hasChange) : [];
+  const isOrdinary = ofClasses.length === 0 && best_by === main && !view.has_stop_rule;
   const isBestEarlier =
     best !== null &&
     (view.has_stop_rule ? best.round !== latest!.round : merit(best.score, best_by) > merit(latest!.score, best_by));
@@ -58,14 +63,15 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
   );
   return (
     <dl class="figures">
-      {best_by !== DEFAULT_CRITERION && result(best_by)}
-      {best_by !== DEFAULT_CRITERION && bestFigure}
+      {best_by !== main && result(best_by)}
+      {best_by !== main && bestFigure}
       {ofClasses}
-      {result(DEFAULT_CRITERION)}
+      {(has.held_out || latest) && result(main)}
+      {others.filter(isNamed).slice(0, MAX_NAMED_MEANS).map(result)}
       {view.has.quantity && (
         <Figure value={errorText(latest && resultOf(view, latest).mean_absolute_error)} label="mean absolute error" />
       )}
-      {best_by === DEFAULT_CRITERION && bestFigure}
+      {best_by === main && bestFigure}
       {isOrdinary && ownRound !== undefined && (
         <Change
           metric={metric}
@@ -74,8 +80,9 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
           before={ownRound === 0 ? null : own.get(0)}
         />
       )}
+      {pooled && <Figure value={`${pooled.length} of ${view.users}`} label="sites in the pooled scores" />}
       <Figure value={roundsText(view)} label="rounds completed" />
-      {isOrdinary && view.has.user_figures && <Figure value={trained} label="training examples processed" />}
+      {isOrdinary && has.labels && has.user_figures && <Figure value={trained} label="training examples processed" />}
       {ofClasses.length === 0 && (
         <Figure value={usual === null ? NONE : formatSeconds(usual)} label="median round duration" />
       )}
@@ -94,7 +101,7 @@ const MAX_NAMED_CLASSES = 3;
  * Return the recall of each leading class on all held-out examples, or one mean for many rare classes. A single class
  * also gets its precision.
  */
-function classFigures(view: RunView, details: ClassResults, round: number | undefined): JSX.Element[] {
+function classFigures(view: RunView, details: ClassResults, hasChange: boolean): JSX.Element[] {
   const [before, classes] = [measuredClasses(details, 'base'), measuredClasses(details, 'updated')];
   const things = `held-out ${thingsOf(view.kind)}`;
   const figure = (name: string, measure: ClassMeasure, of: readonly MeasuredClass[]): JSX.Element => {
@@ -106,7 +113,7 @@ function classFigures(view: RunView, details: ClassResults, round: number | unde
         metric={metricBy(measure, view.kind)}
         label={`${name} on ${measure === 'recall' ? quantity(examples, things) : `all ${things}`}`}
         value={meansOf(of)[measure]}
-        before={round === 0 ? null : meansOf(before.filter(({ index }) => indices.has(index)))[measure]}
+        before={hasChange ? meansOf(before.filter(({ index }) => indices.has(index)))[measure] : null}
       />
     );
   };

@@ -52,7 +52,8 @@ function RequestedRound({ run, round }: { run: OpenRun; round: number }): JSX.El
   const changes = [
     data.fraction !== null && `${percent(data.fraction)} of the users`,
     data.quorum !== null && `a quorum of ${percent(data.quorum)}`,
-    data.deadline_s !== null && `a deadline of ${duration(data.deadline_s)}`,
+    data.deadline_s !== null &&
+      `${run.playback.view.has.labels ? 'a deadline' : 'a longest absence'} of ${duration(data.deadline_s)}`,
   ].filter((change) => change !== false);
   return (
     <p id="settled">
@@ -105,7 +106,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
           <p class="lead">
             {next === 1
               ? 'The round starts immediately.'
-              : 'This round starts automatically. You can change its quorum or deadline before it starts.'}
+              : 'This round starts automatically. You can change these settings before it starts.'}
           </p>
           <label>
             Quorum (fraction of users, up to 1)
@@ -120,7 +121,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
             />
           </label>
           <label>
-            Deadline (seconds)
+            {view.has.labels ? 'Deadline' : 'Absence after which a site is excused'} (seconds)
             <input
               type="number"
               min="1"

@@ -123,7 +123,7 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
           ))}
         </Table>
       </Card>
-      <Means view={view} round={round} />
+      {view.has.labels && <Means view={view} round={round} />}
     </div>
   );
 }

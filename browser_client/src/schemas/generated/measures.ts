@@ -21,5 +21,6 @@ export const CLASSIFIER_TRAITS = { classes: true, named_classes: true, quantity:
 export const TRAITS = {
   'image-classification': { classes: true, named_classes: true, quantity: false, images: true, subject: '' },
   text: { classes: true, named_classes: false, quantity: false, images: false, subject: 'continues texts' },
+  code: { classes: false, named_classes: false, quantity: false, images: false, subject: 'own code' },
   regression: { classes: false, named_classes: false, quantity: true, images: false, subject: 'estimates a quantity' },
 };

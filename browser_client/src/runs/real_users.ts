@@ -1,0 +1,51 @@
+/** The users who keep their examples, such as sites: what a run awaits from each, and their scores. */
+import { PROBLEMS, type UserEvaluated, type UserJoined } from '../schemas/generated/events';
+import { MEASURES } from '../schemas/generated/measures';
+import { isNamed, keyOf, valueIn } from './criterion';
+import { isCounted } from './round_view';
+import { currentRound, roundsDone, type RunView } from './run_view';
+
+export interface RealUser {
+  readonly user: string;
+  /** Its latest answer to the run. */
+  joined: UserJoined | null;
+  /** By round. Round 0 is the base model. */
+  readonly evaluations: Map<number, UserEvaluated>;
+}
+
+const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
+
+/** Return an event's problem in words, or an empty text. A problem of a later version keeps its code. */
+export const problemOf = (data: { problem: string | null; column?: string } | null | undefined): string =>
+  data?.problem ? (problemTexts.get(data.problem) ?? data.problem) + (data.column ? ` (“${data.column}”)` : '') : '';
+
+/** Return what the run awaits from a user now. */
+export function owedBy(view: RunView, { user, evaluations }: RealUser): 'update' | 'scores' | null {
+  if (view.finished_at !== null) return null;
+  const round = currentRound(view);
+  const task = round?.ended_at === null && !round.excluded.has(user) ? round.tasks.get(user) : undefined;
+  if (task !== undefined && !isCounted(task)) return 'update';
+  return evaluations.has(roundsDone(view)) ? null : 'scores';
+}
+
+/** Return the names of the users who owe this. */
+export const awaitedUsers = (view: RunView, what: 'update' | 'scores'): string[] =>
+  [...view.real_users.values()].filter((user) => owedBy(view, user) === what).map(({ user }) => user);
+
+/**
+ * Return a user's curves up to a round: that of the run's models, and that of training alone. `bestAlone` is the best
+ * point of the second. For a named mean it is the last point, because nobody has said whether more is better.
+ */
+export function userCurves({ best_by }: RunView, { evaluations }: RealUser, criterion: string, until = Infinity) {
+  const curve = (which: 'score' | 'alone'): (readonly [number, number])[] =>
+    [...evaluations]
+      .flatMap(([round, data]) => {
+        const value = valueIn(data[which], criterion, best_by);
+        return value === null || round > until ? [] : [[round, value] as const];
+      })
+      .sort(([a], [b]) => a - b);
+  const [together, alone] = [curve('score'), curve('alone')];
+  const sign = MEASURES[keyOf(criterion)].is_more_better ? 1 : -1;
+  const bestAlone = isNamed(criterion) ? alone.at(-1) : [...alone].sort(([, a], [, b]) => sign * (b - a))[0];
+  return { together, alone, bestAlone };
+}

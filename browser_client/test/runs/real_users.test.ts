@@ -1,0 +1,102 @@
+import { expect, test } from 'vitest';
+import { stateOf, statusText } from '../../src/dashboard/format';
+import { metricBy, reportedCriteria, scoreText, toneOf } from '../../src/dashboard/metric';
+import { bestRound } from '../../src/runs/best';
+import { awaitedUsers, problemOf, userCurves } from '../../src/runs/real_users';
+import { rejectedTasks } from '../../src/runs/round_view';
+import { currentRound, newRunView } from '../../src/runs/run_view';
+import { foldStored } from './views';
+
+const REF = { size: 4, sha256: 'a'.repeat(64) };
+const SITES = ['bern', 'lyon'];
+
+function started(sites = SITES) {
+  const view = newRunView('study');
+  const add = (type: string, data: object) => {
+    const event = { type: `fedbus.${type}`, data: { run: 'study', ...data } };
+    expect(foldStored(view, { sequence: view.sequence + 1, time: '2026-01-01T00:00:00Z', event })).toBe(true);
+  };
+  add('run.started', {
+    config: { rounds: 5, kind: 'code', training: {}, sites },
+    users: 2,
+    dataset: REF,
+    artifacts: REF,
+    base_model: REF,
+  });
+  return { view, add, bern: view.real_users.get('bern')! };
+}
+
+test('a site is awaited until it answers or is excused, which is no rejection', () => {
+  const { view, add } = started();
+  expect(view.status).toBe('waiting');
+  add('user.evaluated', { round: 0, user: 'lyon', problem: 'kept' });
+  expect(awaitedUsers(view, 'scores')).toEqual(['bern']);
+  add('round.planned', { round: 1, users: 2, quorum: 1, learning_rate: 0.1, base_model: REF, spec: REF });
+  for (const user of SITES) add('task.assigned', { round: 1, user, shard: null });
+  const round = currentRound(view)!;
+  expect(statusText(view, round)).toBe('round 1 waits for bern, lyon');
+  add('update.rejected', {
+    round: 1,
+    user: 'bern',
+    client: 'bern',
+    attempt: 'excused',
+    code: 'refused',
+    reason: 'away',
+  });
+  expect(awaitedUsers(view, 'update')).toEqual(['lyon']);
+  expect([stateOf(round.tasks.get('bern')!), rejectedTasks(round), round.rejections]).toEqual(['excused', [], 0]);
+  add('run.finished', { status: 'cancelled' });
+  expect(awaitedUsers(view, 'update')).toEqual([]);
+});
+
+test('the latest answer of a site counts', () => {
+  const { add, bern } = started();
+  const answers = [{ problem: 'missing_column', column: 'age' }, { problem: 'of_a_later_version' }, { examples: 9 }];
+  const texts = answers.map((answer) => {
+    add('user.joined', { user: 'bern', ...answer });
+    return problemOf(bern.joined);
+  });
+  expect(texts).toEqual(['its table lacks a column (“age”)', 'of_a_later_version', '']);
+});
+
+test('only rounds with the sites of the newest one compete', () => {
+  const { view, add } = started();
+  const best = (
+    [
+      [0.1, ['lyon']],
+      [0.5, SITES],
+      [0.6, SITES],
+      [0.2, ['lyon']],
+    ] as const
+  ).map(([loss, users], round) => {
+    add('model.evaluated', { round, users, best_by: 'loss', base: { loss: 0.1 }, updated: { loss } });
+    return bestRound(view)?.round;
+  });
+  expect([best, reportedCriteria(view)]).toEqual([[0, 1, 1, 0], ['loss']]);
+});
+
+test('a named mean is shown, but not judged', () => {
+  const { view, add } = started();
+  const score = { accuracy: null, loss: null, metrics: { reward: -2 } };
+  add('model.evaluated', { round: 0, users: SITES, base: score, updated: score });
+  const metric = metricBy(reportedCriteria(view)[0], view.kind);
+  expect([metric.name, toneOf(metric, 1), bestRound(view)]).toEqual(['reward', undefined, null]);
+  expect(scoreText(view.base!)).toBe('reward -2.000');
+});
+
+test('without real users, a loss of null was not finite', () => {
+  const { view, add } = started([]);
+  const score = { accuracy: 0.5, loss: null };
+  add('model.evaluated', { round: 0, base: score, updated: score });
+  expect(view.base!.loss).toBe(10_000);
+});
+
+test('a site is compared with its best round alone so far', () => {
+  const { view, add, bern } = started();
+  for (const [at, value] of [0.2, 0.8, 0.5].entries()) {
+    const alone = { accuracy: value, loss: value, metrics: { dice: value } };
+    add('user.evaluated', { round: at + 1, user: 'bern', score: alone, alone });
+  }
+  const best = (criterion: string, until?: number) => userCurves(view, bern, criterion, until).bestAlone![0];
+  expect([best('accuracy'), best('accuracy', 1), best('loss'), best('metrics:dice')]).toEqual([2, 1, 1, 3]);
+});
