@@ -22,6 +22,7 @@ from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing, as_size
 from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
+from fedbus.data.tables.schema import SPREAD
 
 RESIZING_KEY = "resizing"
 """Key in the manifest's `base` of how the images of the model are resized."""
@@ -181,6 +182,10 @@ def quantity_of(dataset: DatasetManifest) -> QuantitySpec | None:
     """Return mean and standard deviation of the labels, or None if the labels of a dataset are not quantities."""
     if dataset.quantity is None:
         return None
+    if not dataset.images:
+        # The examples stay at sites, whose schema derives the range from their sums.
+        low, high = dataset.quantity.low, dataset.quantity.high
+        return QuantitySpec(mean=(low + high) / 2, deviation=abs(high - low) / (2 * SPREAD) or 1.0)
     labels = [float(entry.label) for entry in dataset.images if entry.label is not None]
     # Without labels, the levels show the range of the quantity.
     values = np.array(labels or dataset.quantity.levels, np.float64)

@@ -8,14 +8,14 @@ from pathlib import Path
 from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest
 from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.progress import Stage
-from fedbus.data.dataset import load_dataset
+from fedbus.data.sites.schema_files import described_by
 
 
 def build_suggested(dataset: Path, out: Path, *, stage: Stage, command: str = "") -> ArtifactManifest:
     """Write the artifacts of the suggested model for a dataset into the folder `out`, and return their manifest.
 
     Args:
-        dataset: folder with the users' examples.
+        dataset: folder with the users' examples, or the schema of sites.
         out: target folder, which is created if necessary. An earlier build in it is replaced.
         stage: called with a short text before each slow part of the build, to show progress.
         command: what the manifest records in place of `build_command`.
@@ -24,7 +24,7 @@ def build_suggested(dataset: Path, out: Path, *, stage: Stage, command: str = ""
         DatasetError: the dataset is missing or damaged.
         ExportError: torch is not installed, fedbus suggests no model for such data, or `out` is unsuitable.
     """
-    manifest = load_dataset(dataset, verify=False).manifest
+    manifest = described_by(dataset)
     try:
         from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.sources.suggested_models import suggest_model

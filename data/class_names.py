@@ -91,7 +91,7 @@ class ClassLookup:
         self._by_folded_name: defaultdict[str, list[str]] = defaultdict(list)
         for name, plain_name in zip(classes, as_given(classes), strict=True):
             self._by_plain_name[plain_name].append(name)
-            for key in {_lookup_key(name), _lookup_key(plain_name)}:
+            for key in {lookup_key(name), lookup_key(plain_name)}:
                 self._by_folded_name[key].append(name)
 
     def find(self, label: str) -> tuple[str, ...]:
@@ -102,10 +102,11 @@ class ClassLookup:
         """
         if label in self._classes:
             return (label,)
-        return tuple(self._by_plain_name.get(label) or self._by_folded_name.get(_lookup_key(label)) or ())
+        return tuple(self._by_plain_name.get(label) or self._by_folded_name.get(lookup_key(label)) or ())
 
 
-def _lookup_key(name: str) -> str:
+def lookup_key(name: str) -> str:
+    """Return what the spellings of a class have in common."""
     # macOS stores the accents of file names as separate characters.
     return folded(without_stop(plain_label(name)))
 

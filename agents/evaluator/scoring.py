@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property
 
@@ -79,9 +80,19 @@ class HeldOutScorer:
 
     def scores_now(self, parameters: NDArray[np.float32]) -> ModelScores:
         """Return the same as ``scores``, without an event loop."""
-        self._engine.begin(parameters, None)
-        scores = self._task_type.scores(np.concatenate(list(map(self._predict, self._starts))), self.labels)
+        scores = self._task_type.scores(self.outputs_now(parameters), self.labels)
         return scores if self._patched is None else _with_backdoor(scores, self._patched.scores_now(parameters))
+
+    def outputs_now(
+        self, parameters: NDArray[np.float32], check: Callable[[], None] = lambda: None
+    ) -> NDArray[np.float32]:
+        """Return the same as ``outputs``, without an event loop. ``check`` can raise an error before each batch."""
+        self._engine.begin(parameters, None)
+        outputs = []
+        for start in self._starts:
+            check()
+            outputs.append(self._predict(start))
+        return np.concatenate(outputs)
 
     @property
     def _starts(self) -> range:

@@ -26,7 +26,7 @@ TEXT_COLUMN = "text"
 """Name of a column that has texts, however short they are."""
 USER_COLUMN = "user"
 """Name of a column that has the users of labelled texts."""
-_PERSON_COLUMN = re.compile(
+PERSON_COLUMN = re.compile(
     r"(patient|subject|participant|person|user|speaker|writer|author|customer|client)[\W_]*(id|no|nr|number|name|code)?\W*",
     re.IGNORECASE,
 )
@@ -178,7 +178,7 @@ def note_user_column(table: Table, options: SourceOptions, note: Note) -> None:
     if options.user or table.user:
         return
     for name, column in table.columns.items():
-        if _PERSON_COLUMN.fullmatch(name) and column.ndim == 1 and name not in (options.label, options.text):
+        if PERSON_COLUMN.fullmatch(name) and column.ndim == 1 and name not in (options.label, options.text):
             persons = len({*table.texts(name, "--user")} - {None})
             if MIN_USERS <= persons <= len(table) / 2:
                 note(

@@ -15,6 +15,8 @@ from fedbus.bus.schemas.values import ClassName, Frozen
 
 MAX_CATEGORIES = 50
 """Largest number of categories of a column. Each becomes a value of the example; rarer ones share the value "other"."""
+SPREAD = 2
+"""Deviations between the mean and `low` or `high` in a schema of several sites, which tell no extremes."""
 OTHER = "other"
 """Name of the value that stands for all categories that the schema does not list.
 

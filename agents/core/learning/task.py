@@ -273,7 +273,7 @@ def _metrics(
 ) -> UpdateMetrics:
     """Return the metrics of a task from the loss of each step, the examples in all steps, and the times in seconds."""
     return UpdateMetrics(
-        predictions=tuple(predicted.labels.tolist()),
+        predictions=tuple(predicted.labels.tolist()) if inputs.task.shard else (),
         examples=len(inputs.task.labels) - inputs.task.labels.count(None),
         mismatched_images=predicted.mismatched,
         trained_images=trained,

@@ -16,6 +16,7 @@ from pydantic import Field, field_validator, model_validator
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import BULK
 from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, SiteName, optional
+from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.tables.schema import Scaling, TableSchema
 
 PartitionName = Annotated[str, Field(max_length=128)]
@@ -83,6 +84,7 @@ class RunDataset(Frozen):
     table: TableSchema | None = optional(
         None, "schema of the table from which the vectors were made; needed to use the model on new rows"
     )
+    examples: ExampleSchema | None = optional(None, "only for real users with photos or texts: how they encode them")
 
     backdoor: int | None = optional(
         None,

@@ -35,7 +35,7 @@ from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions, 
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested
 from fedbus.data.class_names import as_given, read_class_names
-from fedbus.data.dataset import load_dataset
+from fedbus.data.sites.schema_files import described_by, is_schema
 from fedbus.data.wording import first_of
 
 if TYPE_CHECKING:
@@ -87,7 +87,9 @@ def build(
     ] = None,
     data: Annotated[
         Path | None,
-        typer.Option("--data", help="Dataset folder to train on. Without --model, fedbus suggests one.", exists=True),
+        typer.Option(
+            "--data", help="Dataset folder, or schema.json of sites. Without --model, fedbus suggests one.", exists=True
+        ),
     ] = None,
     train: Annotated[
         str | None,
@@ -136,7 +138,7 @@ def build(
             base = _load_model(model, labels or data, window, options, stage)
     else:
         assert data is not None
-        base = suggested = suggest_model(load_dataset(data, verify=False).manifest, seed=given["seed"])
+        base = suggested = suggest_model(described_by(data), seed=given["seed"])
         options = replace(suggested.options, mode=train or suggested.options.mode, **given)
     command = f"fedbus {shlex.join(sys.argv[1:])}"
     with stages() as stage:
@@ -155,8 +157,8 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     from fedbus.artifacts.sources.model_file import is_function, load_function
 
     classes, quantity, examples = None, None, None
-    if labels is not None and labels.is_dir():
-        dataset = load_dataset(labels, verify=False).manifest
+    if labels is not None and (labels.is_dir() or is_schema(labels)):
+        dataset = described_by(labels)
         classes, quantity, examples = dataset.classes, quantity_of(dataset), dataset.form
         window = window or (dataset.tokens if dataset.vocabulary else None)
     elif labels is not None:

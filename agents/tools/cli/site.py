@@ -18,6 +18,7 @@ from fedbus.agents.tools.cli import edge_site
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.site_join import join
+from fedbus.agents.tools.cli.site_schema import schema
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import invited_sites, new_token
 
@@ -53,6 +54,7 @@ async def invite(names: Annotated[list[str], typer.Argument(metavar="NAME...", h
 
 
 app.command()(join)
+app.command()(schema)
 
 
 @app.command("list")

@@ -1,0 +1,52 @@
+"""``fedbus site schema``: merge the sites' summaries into the schema of a run."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.runtime.run_control.site_lookup import site_states
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.data.wording import listed, one_line, some_of
+
+_SHOWN_CONFLICTS = 50
+
+
+@asynchronous
+async def schema(
+    label: Annotated[
+        str | None,
+        typer.Option("--label", metavar="COLUMN", help="Column to predict. Default: label, class, target or y."),
+    ] = None,
+    out: Annotated[Path, typer.Option("--out", "-o", dir_okay=False, help="File to write.")] = Path("schema.json"),
+) -> None:
+    """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
+    # Imported here, because the other commands of sites need no reader of files.
+    from fedbus.agents.tools.sites.site_data import merged_schema
+    from fedbus.data.sites.schema_files import read_schema
+
+    check_output(out, r'\{.*"(columns|classes)":')
+    async with connected("cli") as bus:
+        states = [each for each in await site_states(bus) if each.state != "revoked"]
+        summaries = {each.site: await bus.objects.get(each.summary) for each in states if each.summary}
+    content, conflicts = merged_schema(summaries, label)
+    if silent := [each.site for each in states if not each.summary]:
+        conflicts.insert(0, f"no summary has come from {listed(silent, 20)}, so the schema may not fit there")
+    out.parent.mkdir(parents=True, exist_ok=True)
+    write_atomically(out, content)
+    dataset, _ = read_schema(out)
+    lines = [
+        f"wrote {out} for {listed(summaries, 20)}: {dataset.form}",
+        "the label is a quantity" if dataset.quantity else f"the classes are {listed(dataset.classes, 20)}",
+    ]
+    if left_out := [f"{each['name']} ({each['reason']})" for each in json.loads(content).get("left_out", ())]:
+        lines.append(f"left out: {some_of(left_out, 20)}")
+    lines += [f"conflict: {each}" for each in conflicts[:_SHOWN_CONFLICTS]]
+    if len(conflicts) > _SHOWN_CONFLICTS:
+        lines.append(f"and {len(conflicts) - _SHOWN_CONFLICTS:,} more conflicts")
+    lines.append(f"next: fedbus run start --name NAME --sites all --like {out} --start-round")
+    typer.echo("\n".join(map(one_line, lines)))

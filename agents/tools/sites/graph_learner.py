@@ -1,0 +1,79 @@
+"""Train and evaluate the graph of a run's model on a site's data, with the engines of all native clients."""
+
+from __future__ import annotations
+
+import math
+import time
+from pathlib import Path
+
+import numpy as np
+
+from fedbus.agents.core.learning.encodings import decode_state, encode_state
+from fedbus.agents.core.learning.local_method import UserVectors, personal_parameters
+from fedbus.agents.core.learning.scores import halves_of
+from fedbus.agents.core.learning.task import TaskInputs, run_task
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.real_users import Problem, UserSums
+from fedbus.agents.evaluator.scoring import HeldOutScorer
+from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.agents.tools.sites.learner import LocalTask, SiteRun, SiteSetup, Trained, Vector
+from fedbus.agents.tools.sites.site_data import read_examples
+from fedbus.artifacts.manifest import ArtifactManifest
+
+
+class GraphLearner:
+    """A ``Learner`` that needs no code. ``examples`` are those for training and the held-out ones."""
+
+    def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
+        self.examples = training, held_out = read_examples(setup, run)
+        manifest = run.manifest
+        assert isinstance(manifest, ArtifactManifest)
+        assert training.labels is not None
+        assert held_out.labels is not None
+        self.sizes = len(training.labels), len(held_out.labels)
+        self._labels, self._tensors = tuple(training.labels.tolist()), manifest.trainable
+        self._type, choice = open_task_type(run.started.config.kind, manifest.model), choose(offered=manifest.offered)
+        files = {role: run.file_of(file.ref) for role, file in choice.files(manifest).items()}
+        self._engine = open_remembering(manifest, files, choice=choice)
+        self._scorer = HeldOutScorer(
+            self._engine, self._type, held_out.examples, held_out.labels, classes=run.dataset.classes
+        )
+        # Frozen layers can take minutes. The engine remembers their results, and the site can stop here.
+        for example in training.examples if self._engine.has_frozen_layers else ():
+            run.check()
+            self._engine.features(self._type.inputs(example[None]))
+
+    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+        """Train on all training examples."""
+        spec, end = task.spec, time.monotonic() + (task.spec.time_limit_s or math.inf)
+        # This task is never published, so the event's limit on the number of labels does not apply.
+        own = TaskAssigned.model_construct(
+            run=spec.run,
+            round=spec.round,
+            user="",
+            shard=None,
+            labels=self._labels,
+            spec=spec.artifacts,
+            seed=task.seed,
+        )
+        state = decode_state(task.state, len(parameters)) if task.state else None
+        vectors = UserVectors(state, task.control, personal_parameters(self._tensors, spec.personal))
+        examples, base = self.examples[0].examples, np.array(parameters)
+        inputs = TaskInputs(own, spec, examples, base, lambda _: time.monotonic() >= end, vectors, predicts=False)
+        result = run_task(inputs, self._type, self._engine, lambda _: task.check(), time.monotonic)
+        return Trained(result.delta, len(examples), None if result.state is None else encode_state(result.state))
+
+    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+        """Return the sums of both halves of the held-out examples."""
+        labels = self._scorer.labels
+        if (halves := halves_of(len(labels), fewest=2)) is None:
+            return "too_few"
+        outputs = self._scorer.outputs_now(np.array(parameters), task.check)
+        return UserSums(parts=tuple(self._type.sums(outputs[half], labels[half]) for half in halves))
+
+    def save(self, parameters: Vector, folder: Path) -> None:
+        """Add nothing, because the exported model is complete."""
+
+    def close(self) -> None:
+        """Do nothing, because the engine runs in this process."""

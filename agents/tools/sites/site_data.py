@@ -1,0 +1,232 @@
+"""Summarise a site's data, and turn them into the examples of a run. Explain at the site why they do not fit."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import numpy as np
+from pydantic import ValidationError
+
+from fedbus.agents.core.learning.task_type import DecodedDataset
+from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
+from fedbus.artifacts.model_input import form_of, input_of
+from fedbus.bus.errors import FedbusError
+from fedbus.data import errors
+from fedbus.data.class_names import as_classes
+from fedbus.data.dataset import Dataset
+from fedbus.data.examples import Examples, standardise
+from fedbus.data.formats.text_files import join_texts
+from fedbus.data.image_format import Resizing
+from fedbus.data.images.writing import ImageSource, Target, prepare
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.table_rows import labels_of, vectors_like
+from fedbus.data.preparing.text_examples import texts_of, texts_to_classify, windows
+from fedbus.data.sites.merging import merge
+from fedbus.data.sites.source import SitePart, SiteSource, open_source
+from fedbus.data.sites.summary import Summary, summarise
+from fedbus.data.tables.content import READABLE_SHARE, read_as
+from fedbus.data.tables.notation import Notation, find_notation, units_in
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.spellings import folded
+from fedbus.data.tables.table import Cells, Table
+from fedbus.data.tokens import open_tokenizer
+from fedbus.data.wording import Note, count_of, listed, one_line, quoted
+
+log = logging.getLogger(__name__)
+_OTHER_OPTION = re.compile(r"(?<!\S)--(?!without)[a-z]")
+"""Finds advice of the readers that only `fedbus data prepare` can follow."""
+_PLAIN_HINT = "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31"
+_SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
+
+
+def summary_of(setup: SiteSetup) -> bytes:
+    """Return the counts and sums of the training data as readable JSON. Raise SiteProblemError if there are none."""
+    with _opened(setup) as (source, _):
+        summary = summarise(source, setup.min_count)
+    head = summary.model_dump_json(indent=1, exclude_unset=True, exclude={"columns"}).removesuffix("\n}")
+    columns = ",\n  ".join(column.model_dump_json(exclude_unset=True) for column in summary.columns)
+    content = f'{head},\n "columns": [\n  {columns}\n ]\n}}'.encode()
+    if len(content) > MAX_SITE_BYTES:
+        message = f"the summary of {setup.data} has more than {MAX_SITE_BYTES >> 20} MiB"
+        raise SiteProblemError("unfit_data", message, hint="leave columns out with --without, or raise --min-count")
+    return content
+
+
+def merged_schema(summaries: Mapping[str, bytes], label: str | None) -> tuple[bytes, list[str]]:
+    """Return the content of ``schema.json`` and the conflicts. Raise PreparationError if the summaries allow none."""
+    valid, conflicts = {}, []
+    for site, content in sorted(summaries.items()):
+        try:
+            summary = Summary.model_validate_json(content[:MAX_SITE_BYTES])
+        except ValidationError:
+            conflicts.append(f"the summary of {site} is invalid; it may have another version of fedbus")
+            continue
+        if summary.data == "prepared table":
+            conflicts.append(f"{site} has a prepared table, which fits only if it was prepared --like this schema")
+        else:
+            valid[site] = summary
+    if not valid:
+        message = "; ".join(["no site has sent a usable summary of its data", *conflicts[:3]])
+        raise errors.PreparationError(message, hint="each site sends one with fedbus site join --data FILE")
+    try:
+        schema = merge(valid, label, conflicts.append)
+    except errors.PreparationError as error:
+        raise errors.PreparationError(one_line(error.message), hint=error.hint) from None
+    return schema.model_dump_json(indent=1).encode() + b"\n", [*map(one_line, conflicts)]
+
+
+def read_examples(setup: SiteSetup, run: SiteRun) -> tuple[DecodedDataset, DecodedDataset]:
+    """Return all labelled examples for training, and the held-out ones. Raise SiteProblemError if they do not fit."""
+    with _opened(setup) as (source, note):
+        encoder = _Encoder(setup, run, source, note)
+        training, held_out = map(encoder.dataset, source.parts())
+    return training, held_out
+
+
+@contextmanager
+def _opened(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
+    """Yield the site's data, and a function that logs each note once. Turn the readers' errors into problems."""
+
+    @cache
+    def note(sentence: str) -> None:
+        # The ranges of a merged schema are estimates, so values outside them are normal.
+        if not re.search(r"values? outside ", sentence):
+            log.info(
+                "%s", "; ".join(part for part in sentence.split("; ") if not _OTHER_OPTION.search(part)) or sentence
+            )
+
+    try:
+        with open_source(setup.data, setup.held_out, setup.without, note) as source:
+            yield source, note
+    except FedbusError as error:
+        if type(error).__module__ != errors.__name__:
+            raise
+        hint = _PLAIN_HINT if _OTHER_OPTION.search(error.hint) else error.hint
+        raise SiteProblemError("unfit_data", error.message, hint=hint) from error
+
+
+class _Encoder:
+    """Encodes the parts of a site's data as a run describes them."""
+
+    def __init__(self, setup: SiteSetup, run: SiteRun, source: SiteSource, note: Note) -> None:
+        self._setup, self._run, self._note = setup, run, note
+        self._graph = run.manifest if isinstance(run.manifest, ArtifactManifest) else None
+        self._target: Target | None = None
+        # A part alone may not show how the site writes numbers and dates.
+        data = source.data
+        self._notation = find_notation(data, data.columns) if isinstance(data, Table) else Notation()
+
+    def dataset(self, part: SitePart) -> DecodedDataset:
+        """Return the labelled examples of a part."""
+        self._run.check()
+        examples, described = self._examples(part), self._run.dataset
+        if self._graph and examples.form != (form := form_of(self._graph.model)):
+            raise errors.PreparationError(
+                f"{self._setup.data} has {examples.form}, but the model takes {form}", hint=_SCHEMA_HINT
+            )
+        labels = {row: entry.label for row, entry in enumerate(examples.entries) if entry.label is not None}
+        if not labels:
+            raise errors.PreparationError(f"{self._setup.data} has no labels", hint="use a folder for each class")
+        if len(labels) < len(examples):
+            self._note(f"skipped {count_of(len(examples) - len(labels), 'example')} without a label")
+        indices = self._indices([*labels.values()], described.classes or examples.classes or ())
+        return DecodedDataset(examples.values[[*labels]], np.array(indices, np.int64))
+
+    def _examples(self, part: SitePart) -> Examples:
+        described, graph = self._run.dataset, self._graph
+        table, schema = described.table, described.examples
+        if isinstance(part, Examples):
+            if table and (part.table and part.table.value_names, part.scaling) != (
+                table.value_names,
+                described.scaling,
+            ):
+                message = f"{self._setup.data} was not prepared with the run's schema"
+                raise errors.PreparationError(message, hint="name the table itself, and not the prepared folder")
+            return part
+        if isinstance(part, Table) and table:
+            return self._rows(part, table)
+        if isinstance(part, list) and schema and schema.image:
+            taken = graph and input_of(graph)
+            return self._images(
+                part, Target(taken.image, taken.resizing) if taken else Target(schema.image, Resizing())
+            )
+        if not isinstance(part, list) and schema and schema.tokens:
+            file = graph.files.get(TOKENIZER) if graph else None
+            tokenizer = open_tokenizer(self._run.file_of(file.ref) if file else None)
+            tokens = form_of(graph.model).shape[0] if graph else schema.tokens
+            if schema.kind == "windows":
+                if isinstance(part, Table):
+                    part = join_texts(self._with(part, [schema.text]).texts(schema.text, ""), [None] * len(part))
+                return windows(part, tokenizer, tokens=tokens, stride=max(1, tokens // 8))
+            if isinstance(part, Table):
+                part = self._with(part, [schema.text, schema.label])
+                labels = labels_of(part, schema.label, SourceOptions(), classes=schema.classes, note=self._note)
+                texts = texts_of(part, schema.text, labels, [None] * len(part), note=self._note)
+                return texts_to_classify(texts, tokenizer, tokens=tokens)
+        message = f"the run has no schema for data like {self._setup.data}"
+        raise errors.PreparationError(
+            message, hint="ask the coordinator for a run with the result of fedbus site schema"
+        )
+
+    def _with(self, table: Table, names: Sequence[str]) -> Table:
+        """Return the table with these spellings of its columns, all of which it must have and share."""
+        table, withheld = table.naming(names), {*map(folded, self._setup.without)}
+        for name in names:
+            if name not in table.columns or folded(name) in withheld:
+                why = "--without leaves it out" if folded(name) in withheld else f"{table.source} has {table.names}"
+                message = f"the run needs the column {quoted(name)}, but {why}"
+                raise SiteProblemError("missing_column", message, hint=_SCHEMA_HINT, column=name)
+        return table
+
+    def _rows(self, table: Table, schema: TableSchema) -> Examples:
+        names = [*(column.name for column in schema.columns), schema.label.name]
+        table = self._with(table, names)
+        notation = find_notation(table, names, usual=self._notation)
+        for column in (*schema.columns, schema.label):
+            self._run.check()
+            name, cells = column.name, table.cells(column.name)
+            if isinstance(column, ClassLabel):
+                labels = labels_of(table, name, SourceOptions(), classes=column.classes, note=self._note)
+                self._indices([*filter(None, labels)], column.classes)
+            elif not isinstance(column, CategoryColumn):
+                unit = column.unit if isinstance(column, NumberColumn | QuantityLabel) else ""
+                kind = "number" if isinstance(column, QuantityLabel) else column.type
+                if kind == "number" and isinstance(cells, Cells) and (others := sorted({*units_in(cells)} - {unit})):
+                    message = f"{name} is in {listed(others)} here, and the run has {unit or 'no unit'}"
+                    raise SiteProblemError("other_unit", message, hint=_SCHEMA_HINT, column=name)
+                content = read_as(kind, cells, notation, unit=unit)
+                if content.filled < READABLE_SHARE * (content.filled + content.unreadable):
+                    row, cell = content.example
+                    message = (
+                        f"{table.source}, {table.row(row)}: {name} is {quoted(cell)}, and the run needs the type {kind}"
+                    )
+                    raise SiteProblemError("unreadable_column", message, hint=_SCHEMA_HINT, column=name)
+        schema, scaling = schema.model_copy(update=notation._asdict()), self._run.dataset.scaling
+        examples = vectors_like(table, schema, SourceOptions(), skip_unknown=False, note=self._note)
+        return standardise([examples], scaling)[0] if scaling else examples
+
+    def _images(self, images: list[ImageSource], target: Target) -> Examples:
+        # Decoding takes long, so the classes are checked first.
+        self._indices([image.label for image in images if image.label], self._run.dataset.classes)
+        with TemporaryDirectory(dir=self._run.folder) as folder:
+            written = prepare(images, Path(folder), self._target or target, progress=lambda *_: self._run.check())
+            self._target = replace(target, grey_range=written.grey_range)
+            for first in written.skipped[:1]:
+                self._note(f"skipped {count_of(len(written.skipped), 'file')}, such as {first.source}: {first.reason}")
+            return Examples(Dataset(Path(folder), written).examples, written.images)
+
+    def _indices(self, labels: Sequence[str], classes: Sequence[str]) -> list[int]:
+        indices, labels = {name: index for index, name in enumerate(classes)}, as_classes(labels, classes)
+        if unknown := sorted({*labels} - indices.keys()):
+            message = f"this site has the class {listed(map(quoted, unknown))}, and the run only {listed(classes, 20)}"
+            raise SiteProblemError("unknown_class", message, hint=_SCHEMA_HINT)
+        return [indices[label] for label in labels]

@@ -1,0 +1,67 @@
+"""Choose the model of a run at sites from their schema alone."""
+
+from __future__ import annotations
+
+import hashlib
+from importlib.metadata import version
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_form
+from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
+from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
+from fedbus.artifacts.model_input import form_of, quantity_of
+from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
+from fedbus.data.dataset import SCHEMA_NAME
+from fedbus.data.sites.schema_files import read_schema
+
+
+def dataset_fields(like: Path) -> dict[str, Any]:
+    """Return the fields of ``RunDataset`` with which sites encode their data. Raise PreparationError for a bad file."""
+    dataset, examples = read_schema(like)
+    return {"classes": dataset.classes, "table": dataset.table, "scaling": dataset.scaling, "examples": examples}
+
+
+def artifacts_for(like: Path, model: str | None, artifacts: Path | None, listener: PreparationListener) -> Path:
+    """Return the given artifacts, those of a pretrained model with a new head, or those of the suggested model.
+
+    Raises:
+        FedbusError: the model cannot be built, or does not fit the schema.
+    """
+    dataset, _ = read_schema(like)
+    build = f"fedbus artifacts build --data {like} --model MODEL --train full -o DIR"
+    if model is not None:
+        if artifacts is not None or dataset.image is None:
+            raise WrongUsageError("`sources.model` needs photos, and no `sources.artifacts`", hint=build)
+        with listener.building() as stage:
+            return build_pretrained(model, dataset.classes, report=listener.note, stage=stage)
+    if artifacts is not None:
+        manifest = load_manifest(artifacts, verify=False)
+        # Sites give photos and texts the size that the model takes.
+        form = form_of(manifest.model)
+        try:
+            check_form(
+                str(like),
+                str(form if form.name == dataset.form.name != "vectors" else dataset.form),
+                dataset.classes,
+                manifest,
+            )
+        except DataMismatchError as error:
+            raise DataMismatchError(error.message, hint=f"edit the schema, or build a model for it: {build}") from None
+        return artifacts
+    key = (
+        version("fedbus"),
+        dataset.form,
+        dataset.classes,
+        quantity_of(dataset),
+        dataset.table and dataset.table.value_names,
+    )
+    folder = cache_folder() / "suggested" / hashlib.sha256(repr(key).encode()).hexdigest()[:16]
+    if not (folder / MANIFEST_NAME).exists():
+        with listener.building() as stage:
+            build_suggested(like, folder, stage=stage, command=build_command(Path(SCHEMA_NAME), Path("model")))
+    listener.note(describe_suggested(load_manifest(folder, verify=False), like, folder)[0])
+    return folder
