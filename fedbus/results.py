@@ -9,10 +9,10 @@ from datetime import datetime
 from typing import Any
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
-from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
+from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table
 from fedbus.agents.tools.analysis.report.text import best_in_words, model_headings, model_rows
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
@@ -55,7 +55,7 @@ class Report(report.RunReport):
     """The content of ``report.json`` as typed fields. Notebooks display it as a table."""
 
     def __repr__(self) -> str:
-        metric, value = metric_of(self.kind), self.final.accuracy
+        metric, value = self.metric, self.metric.of(self.final)
         return f"<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
 
     def _repr_html_(self) -> str:
@@ -64,6 +64,8 @@ class Report(report.RunReport):
         caption = f"{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all{best}"
         if self.privacy is not None:
             caption = f"{caption}; {self.privacy.line}. {' '.join(self.privacy.notes)}"
+        if self.real_users:
+            return as_html(pooled_table(self)._replace(caption=caption)) + as_html(real_users_table(self))
         headings = ("model", *model_headings(self), "seconds")
         return as_html(TextTable(caption, headings, model_rows(self, "{:.1f}".format)))
 

@@ -8,7 +8,15 @@ from fedbus.agents.core.learning.score_sums import PooledSums
 from fedbus.agents.core.learning.scores import details_of, evaluation_of, scored_classes
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, UserEvaluated
 from fedbus.agents.core.schemas.real_users import PROBLEMS, UserSums
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.interface import Objects, put_document
+
+
+def score_of_sums(config: RunConfig, classes: tuple[str, ...], sums: UserSums) -> Score:
+    """Return the score that follows from the sums of one user."""
+    pool = PooledSums(scored_classes(config.kind, classes), [sums])
+    return scores.for_criterion(config.criterion, classes)[0] if (scores := pool.scores()) else pool.score()
 
 
 async def pooled_evaluation(

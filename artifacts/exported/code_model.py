@@ -38,4 +38,4 @@ def _typed(values: NDArray[np.float32], tensor: CodeTensor) -> NDArray[Any]:
         return values.astype(tensor.dtype, copy=False)
     low, high = (0, 1) if tensor.dtype == "bool" else (np.iinfo(tensor.dtype).min, np.iinfo(tensor.dtype).max)
     # As a float, the largest 64-bit integer is outside its type.
-    return np.rint(values.astype(np.float64).clip(low, np.nextafter(float(high), 0))).astype(tensor.dtype)
+    return np.asarray(np.rint(values.astype(np.float64).clip(low, np.nextafter(float(high), 0))), tensor.dtype)

@@ -21,11 +21,9 @@ from fedbus.agents.core.schemas.events import (
     UserEvaluated,
     UserJoined,
 )
-from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem
+from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS, Problem
 from fedbus.bus.schemas.payload import Payload
 
-EXCUSED = "excused"
-"""The ``attempt`` of the rejection that abandons the task of an excused site."""
 WhyAbsent = Callable[[str, float], Problem | None]
 """Returns whether a site is revoked, or has been away for so many seconds."""
 

@@ -139,8 +139,9 @@ class ModelFigures(Frozen):
         return {each: value for each, value in values.items() if value is not None}
 
     def figures(self) -> dict[str, Any]:
-        """Return the fields of ``ModelFigures``. R² has its sign."""
-        return {key: getattr(self, key) for key in ModelFigures.model_fields} | {ACCURACY.key: self.value}
+        """Return the fields of ``ModelFigures``, and any named means. R² has its sign."""
+        keys = (*ModelFigures.model_fields, *["metrics"] * bool(getattr(self, "metrics", None)))
+        return {key: getattr(self, key) for key in keys} | {ACCURACY.key: self.value}
 
     def side_measures(self) -> dict[Measure, float]:
         """Return the known measures that are not criteria, such as the mean error. Texts show them before the loss."""

@@ -20,6 +20,8 @@ MAX_CELLS = 100_000
 """Most cells of a confusion matrix that are not 0."""
 MAX_SITE_BYTES = 4 << 20
 """Largest summary of a site's data, and largest evaluation."""
+EXCUSED = "excused"
+"""The ``attempt`` of the rejection that abandons the task of an excused site."""
 BINS = 256
 """Bins of the histograms from which the AUC is computed."""
 

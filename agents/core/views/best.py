@@ -105,7 +105,7 @@ def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
 
 
 Contenders = tuple[ScoredRound, ...]
-"""The evaluated rounds of a run that can still be its best one: at most two for each set of real users, and the newest."""
+"""The rounds that can still be a run's best one: at most two. Each set of real users has two, and its newest round."""
 
 
 def contenders_with(evaluated: ModelEvaluated, before: Contenders) -> Contenders:

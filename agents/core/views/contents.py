@@ -36,6 +36,11 @@ class RunContents(TaskTraits):
     backdoor: bool = False
 
     @property
+    def user_counts(self) -> bool:
+        """Whether the server learns how many examples each task has trained. A real user tells only its weight."""
+        return self.labels and self.user_figures
+
+    @property
     def user_predictions(self) -> bool:
         """Whether the server learns what the model predicts for each user's examples."""
         return self.predictions and self.user_figures

@@ -14,6 +14,8 @@ from fedbus.agents.core.schemas.measures import ACCURACY, MEAN_ERROR, MEASURES, 
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 
+BEST_MARK = "best "
+"""Marks the accuracy of the best model. It precedes the number, so that the numbers stay aligned on the right."""
 HIDDEN_GAP = 0.1
 """An accuracy hides classes on which the model fails if it is at least this much above the mean recall."""
 
@@ -44,9 +46,15 @@ def metric_of(kind: str) -> Measure:
     return traits_of(kind).metric
 
 
+def leading_measure(criterion: Criterion, model: ModelFigures) -> Measure:
+    """Return the measure by which real users are compared: that of the criterion, or else the model's main one."""
+    measure = MEASURES[criterion.measure]
+    return measure if measure in model.measures() and not criterion.class_name else model.metric
+
+
 def list_heading(kinds: Iterable[str]) -> str:
     """Return the heading of a column with the metrics of runs of these task types."""
-    return ACCURACY.name if all(metric_of(kind) is ACCURACY for kind in kinds) else "score"
+    return ACCURACY.name if all(traits_of(kind).classes for kind in kinds) else "score"
 
 
 def criterion_text(criterion: Criterion, score: Score, *, is_named: bool = False) -> str:

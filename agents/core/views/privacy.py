@@ -107,7 +107,7 @@ def _notes(view: RunView, terms: Terms) -> Iterator[str]:
         yield NOTES["assumed"]
         if view.started.config.asynchronous is not None:
             yield NOTES["asynchronous"]
-    if is_live:
+    if is_live and view.has.labels:
         yield NOTES["dataset"]
     if terms.epsilon is None:
         yield NOTES["no_noise"]

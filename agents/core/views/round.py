@@ -32,11 +32,12 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.protection import RoundPrivacy
+from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import UpdateMetrics, UploadTimings
 from fedbus.agents.core.views.contents import RunContents
 from fedbus.bus.schemas.envelope import Stored
 
-TaskState = Literal["assigned", "working", "submitted", "accepted", "rejected", "stale"]
+TaskState = Literal["assigned", "working", "submitted", "accepted", "rejected", "stale", "excused"]
 Phase = Literal["asked", "open", "closed", "failed", "published", "evaluated"]
 _COUNTING_STATES: tuple[TaskState, ...] = ("submitted", "accepted")
 """The states of a task whose update counts."""
@@ -53,7 +54,8 @@ class TaskView:
 
     Attributes:
         state: ``submitted`` becomes ``accepted`` when the round closes, unless the update is rejected before. A
-            ``stale`` update came after the end of the round or was trained from another model.
+            ``stale`` update came after the end of the round or was trained from another model. The round goes on
+            without a real user that is ``excused``.
         sequence: the stream sequence of the update.
         code, reason: why this update, or the latest upload before it, was rejected. They stay while a client tries
             again.
@@ -295,7 +297,7 @@ class RoundView:
             self._reject(task, rejection.code, rejection.reason, stored.time)
 
     def _rejected(self, data: UpdateRejected, at: datetime) -> None:
-        self.rejections += data.code not in HARMLESS_REJECTIONS
+        self.rejections += data.code not in HARMLESS_REJECTIONS and data.attempt != EXCUSED
         if data.round != self.number and data.user not in self.tasks:
             return
         task = self._task(data.user)
@@ -304,6 +306,8 @@ class RoundView:
             if task.submitted_at is None and data.round == self.number:
                 task.client = data.client
                 self._reject(task, data.code, data.reason, at)
+                if data.attempt == EXCUSED:
+                    self._move(task, "excused")
         elif task.counts and task.sequence in self.rules.refused and data.attempt == attempt_of(task.sequence):
             self.refused += 1
             self._reject(task, data.code, data.reason, at)

@@ -28,12 +28,17 @@ from fedbus.agents.core.schemas.events import (
     RoundFailed,
     RoundPayload,
     RunStarted,
+    UpdateRejected,
     UpdateSubmitted,
+    UserEvaluated,
+    UserJoined,
 )
+from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Halves, Score
-from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
+from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_rounds, name_of, rounds_in
 from fedbus.agents.core.views.classes import ClassResults
 from fedbus.agents.core.views.cost import RunCost
+from fedbus.agents.core.views.real_user import RealUserView
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.status import RunPhase
 from fedbus.bus.schemas.envelope import Stored
@@ -95,6 +100,7 @@ class RunView(RunPhase):
         rounds: the rounds by number, in the order of their first event.
         clients: the clients by name, in the order in which they were first seen.
         latest: round and user of the latest updates, newest first.
+        real_users: the users who keep their examples, such as sites, by name.
         helper_keys: the public key of each helper that has joined a protected run.
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
@@ -115,6 +121,7 @@ class RunView(RunPhase):
     helper_keys: dict[str, str] = field(default_factory=dict)
     cost: RunCost = field(default_factory=RunCost)
     by_class: dict[int, ClassResults] = field(default_factory=dict)
+    real_users: dict[str, RealUserView] = field(default_factory=dict)
     _router: RoundRouter | None = field(default=None, repr=False)
     _hostile: frozenset[str] = frozenset()
 
@@ -135,7 +142,9 @@ class RunView(RunPhase):
 
     @property
     def criterion(self) -> Criterion:
-        """The criterion that selects the best round."""
+        """The criterion that selects the best round. For own code without an accuracy, it is the loss."""
+        if self.real_users and (newest := self.newest_evaluation):
+            return Criterion.parse(newest.best_by)
         return self.started.config.criterion if self.started else Criterion()
 
     @property
@@ -147,6 +156,19 @@ class RunView(RunPhase):
     def absent_helpers(self) -> tuple[str, ...]:
         """The helpers that have not joined. A protected run plans no round without them."""
         return tuple(name for name in self.has.helpers if name not in self.helper_keys)
+
+    @property
+    def awaited_users(self) -> dict[str, str]:
+        """What each real user owes an open run next, such as "its update of round 2"."""
+        awaited: dict[str, str] = {}
+        for name, user in () if self.finished else self.real_users.items():
+            for number, round_ in ((0, None), *sorted(self.rounds.items())):
+                if round_ and round_.phase == "open":
+                    if (task := round_.tasks.get(name)) and not task.counts and task.state != "excused":
+                        awaited[name] = f"its update of round {number}"
+                elif self._has_model(number) and number not in user.evaluations:
+                    awaited.setdefault(name, f"its scores of {name_of(number)}")
+        return awaited
 
     @property
     def evaluations(self) -> dict[int, ModelEvaluated]:
@@ -163,7 +185,7 @@ class RunView(RunPhase):
     def scored(self) -> dict[int, ScoredRound]:
         """The scores of each evaluated model by round, in ascending order. The base model counts as round 0."""
         base = {0: ScoredRound(0, self.base, self.base_halves, self.criterion)} if self.base is not None else {}
-        return base | {number: rounds_in(data)[1] for number, data in self.evaluations.items() if number}
+        return base | {number: rounds_in(data)[1] for number, data in self.evaluations.items() if number or data.users}
 
     @property
     def best(self) -> ScoredRound | None:
@@ -177,8 +199,8 @@ class RunView(RunPhase):
 
     @property
     def merits(self) -> dict[int, float]:
-        """``Criterion.merit`` of each evaluated model on all held-out examples, by round."""
-        return {number: scored.criterion.merit(scored.score) for number, scored in self.scored.items()}
+        """``Criterion.merit`` of each comparable model on all held-out examples, by round."""
+        return {it.round: it.criterion.merit(it.score) for it in comparable_rounds(self.scored.values())}
 
     @property
     def best_before_newest(self) -> ScoredRound | None:
@@ -221,6 +243,10 @@ class RunView(RunPhase):
                 self.started = data
                 self._router = RoundRouter(data.config)
                 self._hostile = frozenset(data.attackers)
+                self.real_users = {name: RealUserView(name) for name in data.config.real_users}
+            case UserJoined() | UserEvaluated():
+                if user := self.real_users.get(data.user):
+                    user.fold(data)
             case ImagesLabelled():
                 self._count_labels(stored, data)
             case HelperJoined():
@@ -246,11 +272,11 @@ class RunView(RunPhase):
         if data.run != self.run:
             return False
         if self.finished is not None:
-            return isinstance(data, ModelEvaluated) and self._has_model(data.round)
+            return isinstance(data, ModelEvaluated | UserEvaluated) and self._has_model(data.round)
         if self.started is None or isinstance(data, RunStarted):
             return self.started is None and isinstance(data, RunStarted)
         if isinstance(data, RoundPayload):
-            return (0 if isinstance(data, ModelEvaluated) else 1) <= data.round <= self.rounds_planned
+            return (0 if isinstance(data, ModelEvaluated | UserEvaluated) else 1) <= data.round <= self.rounds_planned
         return True
 
     def _has_model(self, number: int) -> bool:
@@ -290,6 +316,9 @@ class RunView(RunPhase):
         match data:
             case UpdateSubmitted():
                 self._count_update(stored, data)
+            case UpdateRejected() if user := self.real_users.get(data.user):
+                if data.attempt == EXCUSED and not self.rounds[data.round].tasks[data.user].counts:
+                    user.excused[data.round] = data.reason
             case RoundClosed():
                 # In asynchronous runs, late updates move to the next round.
                 shown = [(number, user) for number, user in self.latest if user in self.rounds[number].tasks]
@@ -312,6 +341,10 @@ class RunView(RunPhase):
         client.updates += 1
         client.trained_images += data.metrics.trained_images
         client.train_s += data.metrics.train_s
+        if user := self.real_users.get(data.user):
+            user.examples = user.examples or (data.metrics.examples if self.has.user_figures else None)
+            if self.rounds[data.round].tasks[data.user].counts:
+                user.excused.pop(data.round, None)
 
     def _show_update(self, number: int, sequence: int, data: UpdateSubmitted) -> None:
         """Add an update to ``latest``, unless round ``number`` has rejected it for an earlier one."""

@@ -110,7 +110,8 @@ def task_steps(view: RoundView, task: TaskView) -> Iterator[TimedStep]:
         yield TimedStep("waited", leased, fetches)
     if task.fetch_s is not None:
         yield TimedStep("fetched", fetches, predicts)
-    yield TimedStep("predicted", predicts, trains)
+    if view.has.labels:
+        yield TimedStep("predicted", predicts, trains)
     yield TimedStep("trained", trains, upload)
     if times is not None:
         yield TimedStep("uploaded", upload, complete)

@@ -121,6 +121,11 @@ class RunModel:
     labeller: str = ""
     scored_by: tuple[str, ...] = ()
 
+    @property
+    def main_format(self) -> ExportFormat:
+        """The format of an export that has only one."""
+        return ExportFormat.SAFETENSORS if isinstance(self.manifest, CodeManifest) else ExportFormat.ONNX
+
 
 @contextlib.asynccontextmanager
 async def fetched_model(

@@ -29,8 +29,10 @@ _BUDGET_COLUMNS = {
     "noisy_loss": "loss",
 }
 """The columns of runs with a privacy budget, each with its field in ``RoundPrivacy``."""
+_NOISY = ("noisy_accuracy", "noisy_loss")
 _NEEDED_BY = {
     "user_figures": ("images", "mismatched_images", "trained_images", "predict_s", "train_s", "own_accuracy_before"),
+    "labels": ("images", "mismatched_images", "trained_images", "predict_s", "own_accuracy_before", *_NOISY),
     "classes": ("own_accuracy_before", "noisy_accuracy"),
     "budget": tuple(_BUDGET_COLUMNS),
 }
@@ -63,9 +65,9 @@ class TableUnknownError(FedbusError):
 class UserRow(NamedTuple):
     """One user's task in one round, with the metrics of its update. Fields ending in ``_s`` are in seconds.
 
-    ``state`` is ``assigned``, ``working``, ``submitted``, ``accepted``, ``rejected`` or ``stale``. A stale update came
-    too late or was trained from another model. ``code`` and ``reason`` are those of the latest rejection, if there is
-    one.
+    ``state`` is ``assigned``, ``working``, ``submitted``, ``accepted``, ``rejected``, ``stale`` or ``excused``. A stale
+    update came too late or was trained from another model. ``code`` and ``reason`` are those of the latest rejection,
+    if there is one.
     """
 
     round: int
@@ -115,6 +117,7 @@ def round_rows(view: RunView) -> list[RoundReport]:
         megabytes_up=0,
         megabytes_down=0,
         model_sha256=view.started.base_model.sha256,
+        scored_by=report.base_scored_by,
     )
     return [base, *report.rounds]
 
@@ -126,9 +129,13 @@ def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
         spent = {name: getattr(row.privacy, field, None) for name, field in _BUDGET_COLUMNS.items()}
         if not view.has.predictions:
             spent["noisy_accuracy"] = None
+        spent |= {each.key: each.of(row) for each in own} | {"scored_by": " ".join(row.scored_by)}
         return vars(row) | spent | {"own_accuracy_before": view.rounds[row.round].base_agreement if row.round else None}
 
     columns = _columns_of(view, _ROUND_COLUMNS)
+    scores = view.scored.values() if view.real_users else ()
+    own = dict.fromkeys(each for it in scores for each in it.score.measures() if each is not view.has.metric)
+    columns |= {each.key: float for each in own} | ({"scored_by": str} if view.real_users else {})
     named = {view.has.metric.key if name == ACCURACY.key else name: kind for name, kind in columns.items()}
     return ResultTable(named, list(map(itemgetter(*columns), map(values, rounds))))
 
@@ -192,6 +199,18 @@ def results_table(results: UserResults) -> ResultTable:
     return ResultTable(types, list(zip(*columns, strict=True)))
 
 
+def _real_results(view: RunView) -> ResultTable:
+    """Return ``results_table`` for real users. ``after`` is the score of ``round``, and ``measure`` names the score."""
+    report = build_report(view, None)
+    scores, numbers = attrgetter("base", "together", "alone"), ("round", "alone_round", "held_out")
+    types: dict[str, type] = {"user": str, "examples": int, "before": float, "after": float, "alone": float}
+    rows = [
+        (user.user, user.examples, *map(report.metric.of, scores(user)), *attrgetter(*numbers)(user), report.metric.key)
+        for user in report.real_users
+    ]
+    return ResultTable({**types, **dict.fromkeys(numbers, int), "measure": str}, rows)
+
+
 def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None = None) -> ResultTable:
     """Return the table ``rounds``, ``users``, ``clients``, ``classes`` or ``user_results``.
 
@@ -210,6 +229,8 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
             return _table(view, ClientRow, client_rows(view))
         case "classes":
             return classes_table(view, sorted(view.by_class))
+        case "user_results" if view.real_users:
+            return _real_results(view)
         case "user_results":
             if results is None:
                 raise NoUserResultsError(

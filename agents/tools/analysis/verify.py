@@ -34,6 +34,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
 from fedbus.agents.tools.analysis.replay.outcome import Replay, first_start
+from fedbus.agents.tools.analysis.replay.pooling import PoolingReplay
 from fedbus.agents.tools.analysis.replay.rounds import (
     LOST_OBJECT_CODES,
     AggregatorReplay,
@@ -183,6 +184,8 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
         dispatcher.state.read_users(dataset)
         gateway, evaluator = GatewayReplay(dataset, {}, has_updates=False), EvaluatorReplay(started, dataset, {}, None)
         checks += [dispatcher.check, gateway.check, evaluator.check]
+        if started.config.real_users:
+            await _check_scores(PoolingReplay(started, dataset.classes, driver.objects), events, result)
     _check_helpers(started, events, result)
     recomputed: set[int] = set()
     for stored in events:
@@ -211,8 +214,20 @@ def _check_helpers(started: RunStarted, events: Sequence[Stored], result: Verifi
     outcome = Replay(started.run)
     replay_helpers(started, events, outcome)
     result.privacy = outcome.privacy
-    result.problems += [
-        Problem("protection", f"{each.what}: recorded {each.recorded}, expected {each.replayed}", each.sequence)
+    result.problems += _problems("protection", outcome)
+
+
+async def _check_scores(pooling: PoolingReplay, events: Sequence[Stored], result: Verification) -> None:
+    """Add the scores that do not follow from the sums of the real users."""
+    outcome = Replay("")
+    for stored in events:
+        await pooling.check(stored, outcome)
+    result.problems += _problems("evaluation", outcome)
+
+
+def _problems(code: str, outcome: Replay) -> list[Problem]:
+    return [
+        Problem(code, f"{each.what}: recorded {each.recorded}, expected {each.replayed}", each.sequence)
         for each in outcome.differences
     ]
 

@@ -25,12 +25,15 @@ from fedbus.agents.core.schemas.events import (
     SealsChecked,
     UpdateRejected,
     UpdateSubmitted,
+    UserEvaluated,
+    UserJoined,
 )
-from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.schemas.measures import ACCURACY, LOSS
+from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, choice_note, is_clearly_worse
-from fedbus.agents.core.views.metric import criterion_text, further_criterion
+from fedbus.agents.core.views.metric import criterion_text, further_criterion, leading_measure
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
@@ -42,6 +45,9 @@ from fedbus.data.wording import first_of
 SHOWN_REJECTIONS = 3
 """Rejections of a round that get their own line. A faulty client could cause many, so the round's line counts them."""
 
+SHOWN_USERS = 8
+"""Most real users that a line names."""
+
 SHOWN_ATTACKERS = 5
 """Names of hostile users in the line about a run's attack, so that it fits a terminal."""
 
@@ -51,10 +57,18 @@ def log_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RunStarted() as data:
             users, rounds = number_of(data.users, "users"), number_of(data.config.rounds, "rounds")
+            users = f"at {first_of(list(view.real_users), SHOWN_USERS)}" if view.real_users else users
             attack = f"; {text}" if (text := attack_text(data)) else ""
             return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{attack}{_privacy_clause(view)}"
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
+        case UserJoined() as data:
+            examples = "" if data.examples is None else f" with {number_of(data.examples, 'training examples')}"
+            return f"{data.user} does not take part: {data.reason}" if data.problem else f"{data.user} joined{examples}"
+        case UserEvaluated() as data if data.user in view.real_users:
+            return _real_user_line(data, view)
+        case UpdateRejected() as data if data.attempt == EXCUSED:
+            return f"round {data.round} goes on without {data.user}: {data.reason}"
         case ImagesLabelled() as data:
             # The notice comes with the first user, so that the operator can cancel a long labelling.
             notice = data.notice if len(view.labelled) == 1 else ""
@@ -75,6 +89,10 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data:
             return _evaluation_line(data, view)
+        case EvaluationFailed() as data if data.reason.startswith("no scores"):
+            return (
+                f"round {data.round}: new model of {number_of(view.rounds[data.round].counted, 'updates')}, no scores"
+            )
         case EvaluationFailed() as data:
             return f"round {data.round}: the model could not be evaluated: {data.reason}"
         case RunFinished() as data:
@@ -134,6 +152,8 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
         case RoundPlanned() as data:
             earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
             return f"round {data.round} planned: {number_of(data.users, 'tasks')}{earlier}"
+        case UpdateSubmitted() as data if data.user in view.real_users:
+            return f"round {data.round}: update of {data.user}"
         case UpdateSubmitted() as data:
             trained = f"{data.metrics.trained_images} {noun_of(view)} trained" if view.has.user_figures else "masked"
             return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
@@ -206,25 +226,41 @@ def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
     return f"{model}: {ACCURACY.named(accuracy)} on own {noun_of(view)}{gain}"
 
 
+def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
+    """Return a real user's score beside its best one alone. The reason for having none is not repeated."""
+    user, start = view.real_users[data.user], f"{f'round {data.round}' if data.round else 'base model'} at {data.user}"
+    if data.score is None:
+        before = user.evaluations.get(data.round - 1)
+        return None if before and before.problem == data.problem else f"{start}: no scores: {user.why_no_scores}"
+    measure, alone = leading_measure(view.criterion, data.score), ""
+    if best := user.best_alone(measure):
+        alone = f", alone{' at best' * measure.is_criterion} {measure.text(measure.of(user.alone[best]))}"
+    return f"{start}: {measure.named(measure.of(data.score))}{alone}"
+
+
 def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     metric = data.updated.metric
+    before, after = metric.of(data.base), metric.of(data.updated)
+    things = noun_of(view) + (f" of {number_of(len(data.users), 'sites')}" if data.users else "")
     further = f", {criterion_text(criterion, data.updated)}" if (criterion := further_of(view, data.updated)) else ""
     if data.round == 0:
-        return f"base model: {metric.named(data.base.value)} on {data.images} held-out {noun_of(view)}{further}"
-    round_, gain = view.rounds[data.round], metric.change(data.updated.value - data.base.value)
+        return f"base model: {metric.named(before)} on {data.images} held-out {things}{further}"
+    round_, gain = view.rounds[data.round], ""
+    if before is not None and after is not None and (not data.users or data.users == view.scored[0].users):
+        gain = f" ({metric.change(after - before)})"
     rejected = f", {round_.rejections} rejected" if round_.rejections else ""
     # Leave out the labelling, for which the plan of the first round waits.
     seconds = seconds_between(round_.planned_at, round_.published_at) if data.round == 1 else round_.seconds
     took = f", {seconds:.1f} s" if seconds is not None else ""
-    sides = "".join(f"{measure.named(value)}, " for measure, value in data.updated.side_measures().items())
+    others = {**data.updated.side_measures(), LOSS: data.updated.loss}
+    sides = "".join(f"{it.named(value)}, " for it, value in others.items() if it != metric and value is not None)
     spent = "" if round_.privacy is None or round_.privacy.epsilon is None else f", ε {round_.privacy.epsilon:g}"
     negative = round_.rules.published.negative_variances if round_.rules.published else 0
     kept = (
         f"; {number_of(negative, 'variances')} of batch norms became negative, and did not change" if negative else ""
     )
     return (
-        f"round {data.round}: {metric.named(data.updated.value)} on held-out {noun_of(view)} ({gain}){further}, "
-        f"{sides}loss {data.updated.loss:.3f}, "
+        f"round {data.round}: {metric.named(after)} on held-out {things}{gain}{further}, {sides}"
         f"{round_.counted} of {round_.users} updates{rejected}{spent}{took}{kept}"
     )
 
@@ -237,7 +273,7 @@ def newest_round(view: RunView) -> RoundView | None:
 def progress_line(view: RunView, now: datetime) -> str:
     """Return a line such as "round 2: 38 of 100 updates, 8.7 s a user, about 9 min to go; run: about 30 min"."""
     round_, left = newest_round(view), time_left(view, now)
-    if round_ is None or left.round is None:
+    if round_ is None or left.round is None or view.real_users:
         return waiting_line(view)
     run = "" if left.run is None or left.run == left.round else f"; run: {about(left.run)}"
     have = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
@@ -257,10 +293,12 @@ def waiting_line(view: RunView) -> str:
         return "; ".join(lines.values())
     if round_ is None:
         return f"waiting for its first round; start it with: fedbus round start {view.run}"
+    if lines := awaited_users(view):
+        return first_of(list(lines.values()), SHOWN_USERS, "; ")
     match round_.phase:
         case "asked":
             return f"waiting for the plan of round {round_.number}"
-        case "open" if not round_.counted:
+        case "open" if not (round_.counted or view.real_users):
             return _first_tasks_line(view, round_)
         case "open" if (missing := round_.quorum - round_.counted) > 0:
             return f"waiting for {number_of(missing, 'more updates')} of round {round_.number}"
@@ -278,6 +316,14 @@ def waiting_line(view: RunView) -> str:
             return f"waiting for the evaluation of round {round_.number}"
         case _:
             return "waiting for its end"
+
+
+def awaited_users(view: RunView) -> dict[str, str]:
+    """Return a line for each real user that an open run waits for, by its name."""
+    return {
+        name: f"waiting for {name}: {view.real_users[name].problem or what}"
+        for name, what in view.awaited_users.items()
+    }
 
 
 def awaited_helpers(view: RunView) -> dict[str, str]:

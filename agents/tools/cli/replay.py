@@ -21,8 +21,10 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.strategies.registry import STRATEGIES_VARIABLE
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.tools.analysis.replay import ROLES, replay_run
+from fedbus.agents.tools.analysis.replay.outcome import recorded_start
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
@@ -146,7 +148,10 @@ def replay(
     console.print(f"{recording.run}: {len(recording.events)} events")
     if recording.format < FORMAT:
         console.print(f"recorded in format {recording.format}; its events were converted to format {FORMAT}")
+    has = contents_of(recorded_start(recording.events))
     for role in roles:
+        if role == "labeller" and not has.labels:
+            continue
         if role == "helper" and not outcome.privacy and not agent:
             continue
         count = sum(difference.role == role for difference in outcome.differences)
@@ -157,6 +162,8 @@ def replay(
             f"{why_no_held_out}",
             soft_wrap=True,
         )
+    elif "evaluator" in roles and not has.held_out:
+        console.print("The scores were computed from the sites' sums. Only a site can check its sums.", soft_wrap=True)
     elif "evaluator" in roles and held_out is None:
         console.print(
             "The scores were checked against the recorded details. To evaluate the models again, record the run with "

@@ -35,8 +35,10 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
     write_report,
 )
+from fedbus.agents.tools.analysis.report.real_text import absences, real_users_table
 from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.tables import results_table, table_of
+from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
@@ -176,16 +178,25 @@ async def make_report(
         console.print(line, soft_wrap=True)
     if timing := timing_in_words(view):
         console.print(timing, soft_wrap=True)
-    if result.compared and result.per_class:
+    if result.compared and result.per_class and 0 in view.merits:
         console.print(sides_in_a_line(result.per_class))
     if not has_rare_classes and (baseline := baseline_in_words(result.per_class)):
         console.print(baseline)
-    if result.user_results is not None:
+    if result.real_users:
+        _print_real_users(result)
+    elif result.user_results is not None:
         console.print(users_table(result.user_results))
         console.print(users_caption(result.user_results), soft_wrap=True)
     elif saved.why_no_users:
         console.print(f"no accuracy for each user, because {saved.why_no_users}", soft_wrap=True)
     for line in saved.lines:
+        console.print(line, soft_wrap=True)
+
+
+def _print_real_users(result: RunReport) -> None:
+    table = real_users_table(result)
+    console.print(ruled_table(table.headings, table.rows))
+    for line in filter(None, (table.caption, *absences(result))):
         console.print(line, soft_wrap=True)
 
 
@@ -206,7 +217,7 @@ def timing_in_words(view: RunView) -> str:
         # The seed also decides which updates come first.
         return ""
     early = sum(round_.rules.closed is not None and round_.rules.closed.missing > 0 for round_ in view.rounds.values())
-    if not early:
+    if not early or view.real_users:
         return ""
     is_asynchronous = view.started is not None and view.started.config.asynchronous is not None
     return (
@@ -235,22 +246,29 @@ def users(
         check_output(out, "user,examples,before,after")
         out.parent.mkdir(parents=True, exist_ok=True)
     results = asyncio.run(_measure(run, alone, workers))
-    summary = summary_of(results)
-    console.print(users_table(summary))
-    console.print(users_caption(summary), soft_wrap=True)
-    console.print(lowest_users_table(summary))
+    if isinstance(results, RunView):
+        _print_real_users(build_report(results, None))
+        table = table_of(results, "user_results")
+    else:
+        summary, table = summary_of(results), results_table(results)
+        console.print(users_table(summary))
+        console.print(users_caption(summary), soft_wrap=True)
+        console.print(lowest_users_table(summary))
     if out is not None:
-        write_atomically(out, as_csv(results_table(results)).encode(), durable=False)
+        write_atomically(out, as_csv(table).encode(), durable=False)
         console.print(str(out), soft_wrap=True)
 
 
-async def _measure(run: str, alone: bool, workers: int | None) -> UserResults:
+async def _measure(run: str, alone: bool, workers: int | None) -> UserResults | RunView:
+    """Return the results for each user, or the view of a run whose real users have measured them."""
     # Imported here, because the engines load slowly, and fedbus --help imports this module.
     from fedbus.agents.runtime.machine import available_cores
     from fedbus.agents.tools.analysis.users import measure_users, results_from_events
 
     async with opened_run(run, command="users") as source:
         events = await events_so_far(source.bus, source.started.run)
+        if source.started.config.real_users:
+            return RunView.of(events)
         try:
             with progress_bar("users") as progress:
                 return await measure_users(

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     RunStarted,
 )
-from fedbus.agents.core.schemas.measures import MEAN_ERROR
+from fedbus.agents.core.schemas.measures import ACCURACY, MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.schemas.setting_list import file_names, flat
@@ -30,6 +30,7 @@ from fedbus.agents.core.views.metric import (
     further_criterion,
     list_heading,
     means_text,
+    measures_text,
     metric_of,
 )
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
@@ -81,9 +82,11 @@ class ListedRun(RunSummary):
 
     @property
     def quality(self) -> str:
-        """The same as text for a list of runs, such as "74.2%", or an empty string."""
-        metric = self.has.metric
-        return "" if self.accuracy is None else (metric.text if metric.is_percentage else metric.named)(self.accuracy)
+        """Its main measure as text for a list of runs, such as "74.2%", or an empty string."""
+        metric = self.score.metric if self.score else self.has.metric
+        return (
+            "" if self.score is None else (metric.text if metric is ACCURACY else metric.named)(metric.of(self.score))
+        )
 
     @property
     def spent(self) -> str:
@@ -147,7 +150,11 @@ def run_show(
         **({MEAN_ERROR.name: error} if score and (error := MEAN_ERROR.text(score.mean_absolute_error)) else {}),
         **({"class means": means} if score and (means := means_text(score)) else {}),
         **({"best": best} if (best := best_model_text(summary)) else {}),
-        **({"measured on": REPORT_HALF} if score and summary.has_stop_rule else {}),
+        **(
+            {"measured on": REPORT_HALF}
+            if score and summary.has_stop_rule and (summary.has.held_out or (summary.best and summary.best.halves))
+            else {}
+        ),
         "users": f"{asyncio.run(_users_row(summary.started))}, {config.fraction:.0%} per round",
         **({"partition": summary.started.partition} if summary.started.partition else {}),
         **_closing(config),
@@ -159,12 +166,28 @@ def run_show(
         **(asyncio.run(_privacy_rows(run)) if summary.has.budget else {}),
         **further_settings(config),
     }
+    if config.real_users:
+        rows = _real_rows(summary, rows)
     table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
     table.add_column(style="dim")
     table.add_column(overflow="fold")
     for name, value in rows.items():
         table.add_row(name, value)
     console.print(table)
+
+
+def _real_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Return the rows of a run with real users, without the settings that it does not use."""
+    config, quorum = summary.started.config, summary.started.config.quorum
+    excuse = (
+        f"; a site is excused after {quorum.deadline_s:g} s away" if quorum.fraction < 1 else ", without a deadline"
+    )
+    unused, rows["quorum"] = {"users", "labels"}, f"{quorum.fraction:.0%}{excuse}"
+    if config.code_digest:
+        unused |= {"class means", summary.has.metric.name, config.criterion.name}
+        rows["training"] = f"the sites' own code, {config.encoding}"
+        rows["scores"] = measures_text(summary.score) if summary.score else "none"
+    return {name: value for name, value in rows.items() if name not in unused}
 
 
 async def _users_row(started: RunStarted) -> str:

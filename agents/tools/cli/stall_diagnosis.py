@@ -17,16 +17,19 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.rounds.plan import quorum_of
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import Heartbeat, Progress, RunFinished, RunStarted
 from fedbus.agents.core.schemas.protection import OWN_HELPER
+from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.address import TRYING_AGAIN
 from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, delays_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, site_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.agents.tools.cli.console import print_notice
 from fedbus.agents.tools.cli.event_lines import awaited_helpers
 from fedbus.agents.tools.system import AGENTS
@@ -85,7 +88,7 @@ def awaited(view: RunView) -> tuple[str, ...]:
     """
     if view.started is None or view.finished is not None:
         return ()
-    labeller = ("labeller",) if len(view.labelled) < view.users else ()
+    labeller = ("labeller",) if view.unlabelled_users > 0 else ()
     if not view.rounds:
         return labeller
     match view.rounds[max(view.rounds)].phase:
@@ -104,7 +107,7 @@ def awaited(view: RunView) -> tuple[str, ...]:
 def _waits_for_scores(view: RunView, number: int) -> bool:
     """Return whether the run's stop rule needs the scores of this round, which has none."""
     assert view.started is not None
-    return StopRule(view.started.config).waits_for(number) and number not in view.held_out_accuracy
+    return StopRule(view.started.config).waits_for(number) and number not in view.scored
 
 
 def _waits_for_its_first_round(view: RunView) -> bool:
@@ -213,6 +216,26 @@ class StallDiagnosis:
             return sorted(waiting - running)
         return []
 
+    async def _absent_users(self) -> list[str]:
+        """Return why awaited sites cannot answer, and how to go on. A connected site without a problem is only slow."""
+        view = self.view
+        if view.started is None or not view.awaited_users:
+            return []
+        states, absent = {each.site: each.state for each in await site_states(self._bus)}, {}
+        for name in view.awaited_users:
+            if (state := states.get(name, "revoked")) != "connected":
+                absent[name] = f"{PROBLEMS[state]}; for a new token and its command: fedbus site invite {name}"
+            elif (joined := view.real_users[name].joined) and joined.problem:
+                absent[name] = f"{joined.reason}; its own log says what to correct"
+        lines = [f"waiting for {name}: {why}" for name, why in absent.items()]
+        others, quorum = [name for name in view.real_users if name not in absent], view.started.config.quorum
+        if lines and len(others) >= quorum_of(quorum.fraction, view.users):
+            lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
+        elif lines and others:
+            again = f"fedbus run start --from {view.run} --sites {','.join(others)} --start-round"
+            lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
+        return lines
+
     def quiet_s(self, sequence: int | None = None) -> float:
         """Return the seconds since the last event or progress, or since the broker was last unreachable.
 
@@ -229,7 +252,7 @@ class StallDiagnosis:
         """Return what the run is waiting for, a line for each agent or reason, with a command if one helps."""
         if _waits_for_its_first_round(self.view):
             return [f"no round was started; start the first: fedbus round start {self.view.run}"]
-        roles = awaited(self.view)
+        roles = dict.fromkeys((*awaited(self.view), *[GATEWAY] * bool(self.view.awaited_users)))
         missing = [role for role in roles if not self.present(role)]
         if missing and self._logs is not None:
             return [self._restarting(role, self._logs) for role in missing]
@@ -244,8 +267,8 @@ class StallDiagnosis:
                 for site in await self._missing_sites()
             ]
             return [*sites, *self.heartbeats.delays(self.view.run), *helpers]
-        if helpers:
-            return helpers
+        if helpers or self.view.real_users:
+            return [*helpers, *await self._absent_users()]
         # Clients may be connected to the gateway of an edge site. ``heartbeats.clients`` does not count them.
         if "gateway" in roles and not self.present(SITE) and self.heartbeats.clients() == 0:
             if outdated := self.heartbeats.count(OUTDATED):
@@ -293,6 +316,9 @@ class StallDiagnosis:
         view = self.view
         if view.started is None:
             return False
+        if view.real_users:
+            has_joined = not any(user.problem for user in view.real_users.values()) and not view.absent_helpers
+            return has_joined or view.finished is not None
         if not view.rounds:
             return bool(view.labelled) or self.present("labeller") > 0
         if "gateway" not in awaited(view):

@@ -12,15 +12,16 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.events import Progress
-from fedbus.agents.core.schemas.measures import MEASURES
+from fedbus.agents.core.schemas.measures import LOSS, MEASURES
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.best import name_of
-from fedbus.agents.core.views.metric import MetricColumns, epsilon_text
+from fedbus.agents.core.views.best import comparable_rounds, name_of
+from fedbus.agents.core.views.metric import BEST_MARK, MetricColumns, epsilon_text
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report.text import BEST_MARK
+from fedbus.agents.tools.analysis.report import build_report
+from fedbus.agents.tools.analysis.report.real_text import absences, pooled_table, real_users_table
 from fedbus.agents.tools.cli.console import one_line
 from fedbus.agents.tools.cli.event_lines import (
     attack_text,
@@ -63,6 +64,7 @@ STATES = {
     "labelled": ("labelled", "·", ".", "dim"),
     "waiting": ("waiting", "_", "_", "dim"),
     "stale": ("stale", "~", "~", "magenta"),
+    "excused": ("excused", "o", "o", "dim"),
     "rejected": ("rejected", "×", "x", "red"),
 }
 """For each state of a user: its label, its character, that for terminals without block characters, and its style.
@@ -87,8 +89,9 @@ class RunPicture:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Render the lines for this console."""
         head = self._head(options.max_width, plain=is_plain(options))
-        rounds, work, latest = _rounds(self.view), _work(self.view), _latest(self.latest)
-        if options.max_width >= TWO_COLUMN_WIDTH:
+        rounds, work = _real_tables(self.view) if self.view.real_users else (_rounds(self.view), _work(self.view))
+        latest = _latest(self.latest)
+        if options.max_width >= TWO_COLUMN_WIDTH and not self.view.real_users:
             width = TABLE_WIDTH + (0 if self.view.criterion == Criterion() else 1 + len(BEST_MARK))
             return frame(console, options, self.height, head, [rounds], [work, latest], width)
         return frame(console, options, self.height, head, [rounds, work, latest])
@@ -98,7 +101,7 @@ class RunPicture:
         yield self._headline()
         waits = waiting_line(view)
         if view.finished is None:
-            yield one_line((waits, "dim"))
+            yield one_line((waits, "dim"), wraps=bool(view.real_users))
         elif view.finished.reason:
             failures = (round_.rules.failed for round_ in view.rounds.values())
             codes = "".join(f" [{failed.code}]" for failed in failures if failed and failed.code)
@@ -126,7 +129,7 @@ class RunPicture:
         view, status = self.view, self.view.status
         took = seconds_between(view.started_at, view.last_at if view.finished else self.now) or 0
         done = sum(round_.published_at is not None for round_ in view.rounds.values())
-        left = time_left(view, self.now).run
+        left = None if view.real_users and self.missing else time_left(view, self.now).run
         so_far = f", {done} of {number_of(view.rounds_planned, 'rounds')}{'' if view.finished else ' done'}"
         return one_line(
             (view.run, "bold"),
@@ -139,7 +142,8 @@ class RunPicture:
 
     def _progress(self, round_: RoundView, width: int, *, plain: bool) -> RenderableType:
         have, left = round_.counted, time_left(self.view, self.now).round
-        time = "" if left is None else f", {about(left)} to go"
+        # One real user says nothing about the pace of another.
+        time = "" if left is None or self.view.real_users else f", {about(left)} to go"
         size = max(8, min(BAR_WIDTH, width - LABEL_WIDTH - BAR_TEXT))
         done, rest = bar(have, round_.quorum, size, plain=plain)
         return _row(
@@ -155,11 +159,11 @@ class RunPicture:
         if view.finished is not None:
             updates = number_of(sum(round_.submitted for round_ in with_updates), "updates")
             rejected = sum(round_.rejections for round_ in view.rounds.values())
-            trained = f", {sum(each.trained_images for each in with_updates)} {things}" * view.has.user_figures
+            trained = f", {sum(each.trained_images for each in with_updates)} {things}" * view.has.user_counts
             return f"{updates}{f', {rejected} rejected' if rejected else ''}{trained}"
         round_ = with_updates[-1]
         seconds = seconds_between(round_.planned_at, round_.ended_at or self.now) or 0
-        trained = f", {rate(round_.trained_images, seconds, things)}" if view.has.user_figures else ""
+        trained = f", {rate(round_.trained_images, seconds, things)}" if view.has.user_counts else ""
         return f"{rate(round_.submitted, seconds, 'updates')}{trained}"
 
 
@@ -206,21 +210,28 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
             yield _row("own", f"{metric.named(own[newest])} on own {noun_of(view)} with {model}")
     if view.base is None:
         return
-    scores = [scored.score for scored in view.scored.values()]
-    first, last = scores[0], scores[-1]
+    scores = [scored.score for scored in comparable_rounds(view.scored.values())]
+    first, last, metric = scores[0], scores[-1], scores[-1].metric
+    values = [value for score in scores if (value := metric.of(score)) is not None]
+    if not values:
+        return
+    has_loss = metric is not LOSS and last.loss is not None
     if len(scores) == 1:
-        yield _row("base", f"{metric.named(first.value)}, loss {first.loss:.3f}")
+        yield _row(
+            "held-out" if max(view.scored) else "base", metric.named(values[0]), f", {LOSS.named(last.loss)}" * has_loss
+        )
         return
     if further := further_of(view, last):
         yield from _chart_of(further, scores, width, plain=plain)
-    curve = sparkline([score.accuracy for score in scores], width, plain=plain)
-    gain = f", {metric.change(last.value - first.value)}"
-    start, end = metric.text(first.value), metric.text(last.value)
+    curve = sparkline([max(0, value) for value in values] if view.has.quantity else values, width, plain=plain)
+    gain = f", {metric.change(values[-1] - values[0])}"
+    start, end = metric.text(values[0]), metric.text(values[-1])
     yield _row(
         "held-out" if metric.is_percentage else metric.name, f"{start} ", (curve, "green"), " ", (end, "bold"), gain
     )
-    curve = sparkline([score.loss for score in scores], width, plain=plain)
-    yield _row("loss", f"{first.loss:.3f} ", (curve, "magenta"), f" {last.loss:.3f}")
+    if has_loss:
+        curve = sparkline([score.loss for score in scores if score.loss is not None], width, plain=plain)
+        yield _row("loss", f"{LOSS.text(first.loss)} ", (curve, "magenta"), f" {LOSS.text(last.loss)}")
     if result := result_text(view):
         yield _row("result" if view.finished else "so far", result)
     if better := view.best_before_newest:
@@ -278,6 +289,18 @@ def _rounds(view: RunView) -> Listing:
         return _table(columns([headings, *rows], ">" * len(headings)))
 
     return Listing(2 + ended, draw, least=2)
+
+
+def _real_tables(view: RunView) -> tuple[Listing, Listing]:
+    """Return the tables of the newest rounds and of the real users, as a report has them."""
+    report = build_report(view, None)
+    pooled, each = pooled_table(report), real_users_table(report)
+    heading, *rounds = columns([pooled.headings, *pooled.rows], ">" * len(pooled.headings))
+    users = [*columns([each.headings, *each.rows], "<>>>>>"), *absences(report)]
+    return (
+        Listing(1 + len(rounds) if rounds else 0, lambda height: _table([heading, *rounds[1 - height :]]), least=2),
+        Listing(len(users), lambda height: _table(users[:height]), least=2),
+    )
 
 
 def _round_cells(round_: RoundView, scores: Sequence[str]) -> tuple[str, ...]:

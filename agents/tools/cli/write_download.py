@@ -9,7 +9,7 @@ from pathlib import Path
 from zipfile import ZipFile
 
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, ModelUnknownError, RunUnknownError, find_run
-from fedbus.agents.tools.analysis.model_export import ExportFormat, fetched_model, write_model
+from fedbus.agents.tools.analysis.model_export import fetched_model, write_model
 from fedbus.agents.tools.cli.report import rounds_csv, save_report
 from fedbus.agents.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
 from fedbus.bus.broker.settings import BusSettings
@@ -23,7 +23,7 @@ async def write(broker: BusSettings, run: str, number: int | None, file: Path) -
         started = await find_run(bus, run)
         if file.suffix == ".zip":
             async with fetched_model(bus, started, number) as model:
-                paths = await asyncio.to_thread(write_model, model, file.parent, (ExportFormat.ONNX,))
+                paths = await asyncio.to_thread(write_model, model, file.parent, (model.main_format,))
             with ZipFile(file, "w") as archive:
                 for path in paths:
                     archive.write(path, path.name)

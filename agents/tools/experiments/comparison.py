@@ -333,4 +333,4 @@ def _size(side: Side) -> str:
     users, examples, rounds = (
         number_of(count, things) for count, things in zip(size, ("users", "examples", "rounds"), strict=True)
     )
-    return f"{users} with {examples} each and {rounds}"
+    return f"{users}{f' with {examples} each' * bool(size[1])} and {rounds}"

@@ -126,7 +126,7 @@ class RunScores:
     @property
     def rounds(self) -> int:
         """The last round whose model has scores."""
-        return len(self.curves[Criterion()]) - 1
+        return len(next(iter(self.curves.values()))) - 1
 
     @property
     def final(self) -> float:
@@ -177,8 +177,8 @@ def comparable(runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
 
 
 def size_of(config: RunConfig) -> tuple[int, int, int]:
-    """Return the numbers of users, of examples of each, and of rounds."""
-    return config.users, config.images_per_user, config.rounds
+    """Return the numbers of users, of examples of each, and of rounds. The examples are 0 for real users."""
+    return config.users, 0 if config.real_users else config.images_per_user, config.rounds
 
 
 def read_scores(path: Path) -> RunScores:
@@ -227,7 +227,11 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     config, last = started.config, evaluated[max(evaluated)]
     rounds = [rounds_in(last)[0], *(rounds_in(data)[1] for data in evaluated.values())]
     best = best_round(rounds)
-    assert best is not None
+    if best is None:
+        raise MalformedRecordingError(
+            f"the sites of {started.run} report no {config.criterion.name} or loss",
+            hint="fedbus report shows their scores",
+        )
     length, cost, is_central = last.round + 1, RunCost.of(events), started.partition == CENTRAL
     criteria = [*map(Criterion, CRITERIA), config.criterion]
 

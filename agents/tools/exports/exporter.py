@@ -101,12 +101,22 @@ def round_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
     """Return the known metrics of a round by name. The base model has only those of its evaluation.
 
     In runs that estimate a quantity, the accuracy is called "r2", because R² takes its place. The measures of
-    single classes have names such as "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes.
+    single classes have names such as "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes. Those of real
+    users are called "accuracy_by_user/lyon" and "accuracy_alone/lyon".
     """
     columns, (values,) = rounds_table(view, [row])
-    wanted = columns.keys() - {"round"} if row.round else {view.has.metric.key, *row.figures()} - {"backdoor"}
+    wanted = (
+        columns.keys() - {"round"} if row.round else {"of_class", *(it.key for it in row.measures())} - {"backdoor"}
+    )
     cells = zip(columns, values, strict=True)
     metrics = {name: float(value) for name, value in cells if name in wanted and isinstance(value, int | float)}
+    for user in view.real_users.values():
+        if answer := user.evaluations.get(row.round):
+            for kind, score in (("by_user", answer.score), ("alone", answer.alone)):
+                if score and (value := score.metric.of(score)) is not None:
+                    metrics[f"{score.metric.key}_{kind}/{user.user}"] = value
+    # MLflow rejects a name with @, as in top@5, and one that is no normal path.
+    metrics = {re.sub(r"/(?=[./]|$)", "_", name.replace("@", "_at_")): value for name, value in metrics.items()}
     classes = classes_table(view, [row.round]).rows
     for at, (_, written, _, *measured) in enumerate(classes if len(classes) <= MAX_CLASSES else ()):
         # Trackers reject many characters. The number keeps names apart that differ only in these.
@@ -139,6 +149,8 @@ def settings(view: RunView) -> dict[str, Setting]:
     if view.has.helpers:
         sources["protection.helper_names"] = " ".join(view.has.helpers)
         sources["training.encoding"] = started.config.encoding
+    if view.real_users:
+        sources |= {"sites": " ".join(view.real_users), "images_per_user": None, "labelling": None}
     values = flat(started.config.model_dump(mode="json") | sources)
     return {
         name: value

@@ -11,8 +11,6 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.learning.limits import largest_magnitude
-from fedbus.agents.core.learning.score_sums import PooledSums
-from fedbus.agents.core.learning.scores import scored_classes
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.rounds.plan import learning_rate_of, round_spec
 from fedbus.agents.core.rounds.user_selection import derived_seed, round_since_origin
@@ -20,6 +18,7 @@ from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, User
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, UserSums
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.pooling import score_of_sums
 from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteProblemError, SiteRun, SiteSetup, Vector
 from fedbus.bus.process.files import replacing, write_atomically
 from fedbus.bus.schemas.values import Ref
@@ -105,9 +104,7 @@ class Participant:
         return Measured(SiteEvaluation(event=event, sums=sums), score, alone)
 
     def _score(self, sums: UserSums) -> Score:
-        config, classes = self._run.started.config, self._run.dataset.classes
-        pool = PooledSums(scored_classes(config.kind, classes), [sums])
-        return scores.for_criterion(config.criterion, classes)[0] if (scores := pool.scores()) else pool.score()
+        return score_of_sums(self._run.started.config, self._run.dataset.classes, sums)
 
     def _own_task(self, number: int, check: Callable[[], None]) -> LocalTask:
         """Return a task with the seed and the settings of a round, but without the methods that need other sites."""

@@ -14,6 +14,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
 from fedbus.agents.tools.analysis.replay.outcome import (
     ROLES,
@@ -24,9 +25,11 @@ from fedbus.agents.tools.analysis.replay.outcome import (
     find_object,
     recorded_start,
 )
+from fedbus.agents.tools.analysis.replay.pooling import PoolingReplay
 from fedbus.agents.tools.analysis.replay.rounds import LOST_OBJECT_CODES, AggregatorReplay, DispatcherReplay
 from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay, HeldOut, LabellerReplay
 from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 
@@ -84,6 +87,9 @@ def replay_run(
         "aggregator": AggregatorReplay(started, objects, has_updates=has_updates).check,
         "evaluator": EvaluatorReplay(started, dataset, objects, held_out).check,
     }
+    if started.config.real_users:
+        pooling = PoolingReplay(started, dataset.classes, MemoryObjects(dict(objects)))
+        checks["evaluator"] = lambda stored, outcome: without_waiting(pooling.check(stored, outcome))
     outcome = Replay(started.run)
     for stored in events:
         for role, check in checks.items():

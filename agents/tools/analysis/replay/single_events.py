@@ -221,6 +221,9 @@ class EvaluatorReplay:
         def compare(what: str, recorded: object, replayed: object) -> None:
             outcome.compare(stored.sequence, "evaluator", f"{what} of round {data.round}", recorded, replayed)
 
+        if data.details is None or data.base.loss is None or data.updated.loss is None:
+            compare("the evaluation", "no details or no loss", "both")
+            return
         try:
             details = EvaluationDetails.model_validate_json(self._objects.get(data.details.sha256, b""))
             base, updated = scores_in(data, details)
@@ -314,7 +317,8 @@ def _halves_to_expect(replayed: Halves | None, recorded: Halves | None) -> Halve
 def _agree(new: Score, old: Score) -> bool:
     counted = [(score.accuracy, score.precision, score.recall, score.f1) for score in (new, old)]
     return (
-        _is_close(new.loss, old.loss)
+        None not in (new.loss, old.loss)
+        and _is_close(new.loss or 0, old.loss or 0)
         and (counted[0] == counted[1] or old.mean_absolute_error is not None)
         and _is_close_auc(new.auc, old.auc)
         and _is_close_auc(new.of_class, old.of_class)

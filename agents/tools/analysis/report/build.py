@@ -13,13 +13,15 @@ from fedbus.agents.core.learning.scores import ConfusionCounts, EvaluationDetail
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.schemas.measures import ModelFigures
+from fedbus.agents.core.schemas.measures import Measure, ModelFigures
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
 from fedbus.agents.core.views.classes import ClassResults, rare_classes
 from fedbus.agents.core.views.cost import MEGABYTE
+from fedbus.agents.core.views.metric import leading_measure, metric_of
 from fedbus.agents.core.views.privacy import Privacy, privacy_of
+from fedbus.agents.core.views.real_user import RealUserView
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, UserSummary, summary_of
@@ -33,6 +35,26 @@ class _Numbered(Frozen):
     """A base class that puts the number of the round before the other fields."""
 
     round: int
+
+
+class _Figures(ModelFigures):
+    metrics: dict[str, float] = optional({}, "further means that the users' own code reports, by name")
+
+
+class RealUserReport(Frozen):
+    """A user that keeps its examples, such as a site. It measures its scores on its own held-out examples."""
+
+    user: str
+    examples: int | None
+    held_out: int | None
+    base: Score | None
+    round: int | None = Field(description="the newest round that it has scored")
+    together: Score | None = Field(description="score of that round's model")
+    alone_round: int | None = Field(description="its best round alone; the newest if there are only named means")
+    alone: Score | None = Field(description="score of the model that it has trained alone for so many rounds")
+    problem: str = Field(description="why it does not take part")
+    why_no_scores: str = Field(description="why its newest answer has no scores")
+    excused: dict[int, str] = Field(description="why a round went on without it, by round")
 
 
 class ClientCounts(Frozen):
@@ -51,7 +73,7 @@ class ClientCounts(Frozen):
         return self.browser + self.native + self.other
 
 
-class RoundReport(ModelFigures, _Numbered):
+class RoundReport(_Figures, _Numbered):
     """One round. Numbers of examples are sums over the accepted updates. Times are in seconds.
 
     ``mismatched_images`` counts examples whose label differs from the prediction of the model that the round starts
@@ -79,9 +101,10 @@ class RoundReport(ModelFigures, _Numbered):
     failed: str | None = Field(default=None, description="why the round ended without a model")
     code: str | None = optional(None, "error code of the failure, if it has one (see docs/errors.md)")
     privacy: RoundPrivacy | None = optional(None, "only in protected runs, once the round has its model")
+    scored_by: tuple[str, ...] = optional((), "the real users whose scores are pooled")
 
 
-class FinalModel(ModelFigures):
+class FinalModel(_Figures):
     """The newest model of the run, or the base model if no round has a model."""
 
     model_sha256: str
@@ -90,11 +113,9 @@ class FinalModel(ModelFigures):
     )
 
 
-class BestModel(ModelFigures, _Numbered):
+class BestModel(_Figures, _Numbered):
     """The model of the run that is the best by the criterion ``best_by``. Round 0 is the base model."""
 
-    accuracy: float
-    loss: float
     model_sha256: str
     is_independent: bool = Field(
         default=False,
@@ -180,11 +201,11 @@ class RunReport(Frozen):
     reason: str = ""
     seed: int
     users: int
-    images_per_user: int
+    images_per_user: int | None = Field(description="null for real users")
     kind: str = DEFAULT_TASK_TYPE
-    select: Select = "mismatched"
+    select: Select | None = "mismatched"
     batch_size: int | None = Field(default=None, description="null: a step is one image with its augmented copies")
-    augmentations: int
+    augmentations: int | None = Field(description="null if own code trains, like select and batch_size")
     held_out_images: int | None = None
     clients: ClientCounts
     base: Score | None
@@ -203,6 +224,16 @@ class RunReport(Frozen):
     time: TimeReport
     cost: CostReport = CostReport()
     privacy: Privacy | None = optional(None, "only in protected runs")
+    real_users: tuple[RealUserReport, ...] = optional((), "the users who keep their examples, such as sites")
+    base_scored_by: tuple[str, ...] = optional((), "those whose scores of the base model are pooled")
+
+    @property
+    def metric(self) -> Measure:
+        """The main measure: accuracy or R². With real users, it is their ``leading_measure``."""
+        score = self.base or next((user.together for user in self.real_users if user.together), None)
+        if not (score and self.real_users):
+            return metric_of(self.kind)
+        return leading_measure(Criterion.parse(self.best_by), score)
 
     @property
     def has_user_figures(self) -> bool:
@@ -221,15 +252,16 @@ class RunReport(Frozen):
         return self.values_by_round(Criterion())
 
     def values_by_round(self, criterion: Criterion) -> dict[int, float]:
-        """Return the value of a criterion for each model on all held-out examples, by round."""
-        rounds = ((row.round, criterion.value(row)) for row in self.rounds)
-        known = [(0, criterion.value(self.base) if self.base else None), *rounds]
+        """Return the value of a criterion for each comparable model on all held-out examples, by round."""
+        users = next((row.scored_by for row in reversed(self.rounds) if row.scored_by), self.base_scored_by)
+        rounds = ((row.round, criterion.value(row)) for row in self.rounds if row.scored_by == users)
+        known = [(0, criterion.value(self.base) if self.base and self.base_scored_by == users else None), *rounds]
         return {number: value for number, value in known if value is not None}
 
     @property
     def compared(self) -> bool:
         """Whether a round's model was evaluated and can be compared with the base model."""
-        return any(round_report.accuracy is not None for round_report in self.rounds)
+        return any(round_report.measures() for round_report in self.rounds)
 
 
 class NoSuchRunError(FedbusError):
@@ -259,7 +291,7 @@ def build_report(
     """
     if view.started is None or view.started_at is None or view.last_at is None:
         raise NoSuchRunError("the events of this run do not begin with run.started", hint="check the run's name")
-    config, finished = view.started.config, view.finished
+    config, finished, criterion = view.started.config, view.finished, view.criterion
     # A stop rule can complete the run after a round was requested.
     is_completed = finished is not None and finished.status == "completed"
     rounds = [each for _, each in sorted(view.rounds.items()) if not (is_completed and each.phase == "asked")]
@@ -267,24 +299,25 @@ def build_report(
     wall_s = (view.last_at - view.started_at).total_seconds()
     newest, steps, own = view.newest_evaluation, config.steps, view.own_accuracy
     by_class, total = details if view.has.classes else None, view.cost.total
+    base_users, has_graph = view.base_evaluation.users if view.base_evaluation else (), config.code_digest is None
     return RunReport(
         run=view.run,
         status=finished.status if finished else "running",
         reason=finished.reason if finished else "",
         seed=config.seed,
         users=view.users,
-        images_per_user=config.images_per_user,
+        images_per_user=config.images_per_user if view.has.labels else None,
         kind=config.kind,
-        select=steps.select,
-        batch_size=steps.batch_size,
-        augmentations=steps.augmentations,
+        select=steps.select if has_graph else None,
+        batch_size=steps.batch_size if has_graph else None,
+        augmentations=steps.augmentations if has_graph else None,
         held_out_images=newest.images if newest else None,
         clients=counts,
         base=view.base and _with_means(view, 0, view.base),
         base_own_accuracy=own.get(0),
         rounds=tuple(_round_report(view, round_view, own.get(round_view.number)) for round_view in rounds),
         final=_final(view, rounds),
-        best_by=config.best_by,
+        best_by=str(view.criterion) if view.real_users else config.best_by,
         best=_best(view),
         wall_seconds=wall_s,
         labels=_labels(view),
@@ -299,6 +332,22 @@ def build_report(
             is_virtual=view.cost.is_virtual,
         ),
         privacy=privacy_of(view),
+        base_scored_by=base_users,
+        real_users=tuple(_real_user(user, criterion, view.base) for user in view.real_users.values()),
+    )
+
+
+def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -> RealUserReport:
+    scores = user.scores
+    newest = max(scores, default=0)
+    best = user.best_alone(leading_measure(criterion, pooled or scores[newest])) if scores else None
+    return RealUserReport(
+        **{key: getattr(user, key) for key in ("user", "examples", "held_out", "problem", "why_no_scores", "excused")},
+        base=scores.get(0),
+        round=newest or None,
+        together=scores[newest] if newest else None,
+        alone_round=best,
+        alone=user.evaluations[best].alone if best else None,
     )
 
 
@@ -339,7 +388,7 @@ def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> 
         own_accuracy=own_accuracy,
         **(_with_means(run, view.number, view.evaluation.updated).figures() if view.evaluation else {}),
         mismatched_images=view.mismatched_images if view.has.user_predictions else None,
-        trained_images=view.trained_images if view.has.user_figures else None,
+        trained_images=view.trained_images if view.has.user_counts else None,
         updates_accepted=accepted,
         updates_missing=closed.missing if closed else max(0, view.users - accepted - view.refused),
         updates_rejected=view.refused,
@@ -352,6 +401,7 @@ def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> 
         failed=failed.reason if failed else None,
         code=failed.code if failed else None,
         privacy=view.privacy,
+        scored_by=view.evaluation.users if view.evaluation else (),
     )
 
 
@@ -421,11 +471,11 @@ def _time(view: RunView, rounds: Sequence[RoundView], clients: int, wall_s: floa
     predict_s, train_s = sum(task.predict_s for task in tasks), sum(task.train_s for task in tasks)
     started = min((round_view.started_at for round_view in rounds if round_view.started_at), default=None)
     published = max((round_view.published_at for round_view in rounds if round_view.published_at), default=None)
-    available_s = wall_s * clients if view.has.user_figures else 0
+    available_s = wall_s * clients if view.has.user_counts else 0
     return TimeReport(
         labelling=seconds_between(view.started_at, view.labels.last_at if view.labels else None),
         rounds=seconds_between(started, published) or 0.0,
-        predict=predict_s if view.has.user_figures else None,
+        predict=predict_s if view.has.user_counts else None,
         train=train_s if view.has.user_figures else None,
         evaluation=sum(round_view.evaluation_seconds or 0.0 for round_view in rounds),
         overhead_share=max(0.0, 1 - (predict_s + train_s) / available_s) if available_s > 0 else None,

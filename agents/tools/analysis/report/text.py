@@ -7,24 +7,26 @@ from typing import NamedTuple
 
 from rich.table import Table
 
+from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import MEASURES, ModelFigures
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
 from fedbus.agents.core.views.metric import (
+    BEST_MARK,
     MetricColumns,
     epsilon_text,
     further_criterion,
     means_text,
+    measures_text,
     metric_of,
 )
 from fedbus.agents.core.views.privacy import BLANK_METRICS
 from fedbus.agents.tools.analysis.report.build import ClassReport, RunReport
+from fedbus.agents.tools.analysis.report.real_text import MAX_MEASURES, pooled_table
 from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
 
-BEST_MARK = "best "
-"""Marks the accuracy of the best model. It precedes the number, so that the numbers stay aligned on the right."""
 FURTHER_WIDTH = 12
 """Width of the column with a further criterion. Its heading breaks into lines."""
 MAX_CLASSES = 24
@@ -44,6 +46,9 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
     ``note`` is added to the caption with the total duration.
     """
     title = f"{report.run}: {report.status}"
+    if report.real_users:
+        pooled, total = pooled_table(report), f"{duration(report.wall_seconds)} in total"
+        return ruled_table(pooled.headings, pooled.rows, ">", title=title, title_justify="left", caption=total)
     table = ruled_table((), title=title, title_justify="left", padding=0)
     table.add_column("round", no_wrap=True)
     metric = metric_of(report.kind)
@@ -61,7 +66,7 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
         table.add_column(heading, justify="right")
     for name, *cells in model_rows(report, duration, with_backdoor=has_backdoor):
         table.add_row(name.removeprefix("round "), *cells)
-    has_copies = report.batch_size is None and report.augmentations > 0 and report.has_user_figures
+    has_copies = report.batch_size is None and bool(report.augmentations) and report.has_user_figures
     notes = ["trained includes augmented copies"] * has_copies + [note] * bool(note)
     table.caption = "; ".join([f"{duration(report.wall_seconds)} in total", *notes])
     return table
@@ -155,8 +160,10 @@ def results_in_words(report: RunReport) -> list[str]:
 
 
 def means_in_words(report: RunReport) -> str:
-    """Return a line with the newest model's means over the classes, or "" if it has none."""
+    """Return a line with the newest model's means over the classes, or all measures of own code. It can be empty."""
     means, where = means_text(report.final), " on that half" * report.final.is_independent
+    if not traits_of(report.kind).classes:
+        return f"newest model: {measures_text(report.final)}" * (len(report.final.measures()) > MAX_MEASURES)
     return means and f"mean over the classes{where}: {means}"
 
 
@@ -201,7 +208,9 @@ def best_in_words(report: RunReport) -> str:
     if report.final.is_independent and (value := criterion.value(best)) is not None:
         return f"best: {name_of(best.round)}, {_value_text(report, value)} on {REPORT_HALF}"
     quality = f"{_value_text(report, values[best.round])} on held-out {noun_for_examples(report.kind)}"
-    return f"best: {name_of(best.round)}, {quality}{choice_note(best.round, _merits(report))}"
+    differ = len({report.base_scored_by, *(row.scored_by for row in report.rounds)} - {()}) > 1
+    among = "; only rounds that the same sites have scored compete" * differ
+    return f"best: {name_of(best.round)}, {quality}{choice_note(best.round, _merits(report))}{among}"
 
 
 def duration(seconds: float) -> str:

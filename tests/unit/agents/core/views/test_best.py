@@ -87,7 +87,7 @@ def test_the_list_of_runs_agrees_although_it_keeps_few_scores(last_has_halves: b
     scores = [on_halves(0, 0.5, 0.5), on_halves(1, 0.8, 0.6), on_halves(2, 0.7, 0.9), on_halves(3, 0.6, 0.6)]
     stream, listed = Stream(), Runs()
     stream.add(run_started(config(rounds=3)))
-    for number, score, halves, _ in scores:
+    for number, score, halves, *_ in scores:
         has_halves = last_has_halves or number < 3
         both = {"base_halves": scores[0].halves, "updated_halves": halves} if has_halves else {}
         stream.add(evaluated(number, score.accuracy).model_copy(update=both))

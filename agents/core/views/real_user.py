@@ -1,0 +1,66 @@
+"""The view of a real user, such as a site. It keeps its examples, and measures each model on them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from fedbus.agents.core.schemas.events import UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.measures import Measure
+from fedbus.agents.core.schemas.real_users import PROBLEMS
+from fedbus.agents.core.schemas.results import Score
+
+
+@dataclass(slots=True)
+class RealUserView:
+    """One real user of a run.
+
+    Attributes:
+        joined: its latest answer to the run, which can have a problem.
+        examples, held_out: the numbers of its training and held-out examples, once it has told them.
+        evaluations: its answer to each round's model. The base model counts as round 0.
+        excused: why a round went on without its update, by round.
+    """
+
+    user: str
+    joined: UserJoined | None = None
+    examples: int | None = None
+    held_out: int | None = None
+    evaluations: dict[int, UserEvaluated] = field(default_factory=dict)
+    excused: dict[int, str] = field(default_factory=dict)
+
+    def fold(self, data: UserJoined | UserEvaluated) -> None:
+        """Apply an event of this user."""
+        if isinstance(data, UserEvaluated):
+            self.held_out = self.evaluations.setdefault(data.round, data).examples or self.held_out
+            return
+        self.joined = data
+        if not data.problem:
+            self.examples, self.held_out = data.examples, data.held_out
+
+    @property
+    def problem(self) -> str:
+        """Why it cannot train, or an empty text."""
+        return self.joined.reason if self.joined else "it has not joined"
+
+    @property
+    def why_no_scores(self) -> str:
+        """Why its newest answer has no scores, or an empty text."""
+        problem = self.evaluations[max(self.evaluations)].problem if self.evaluations else None
+        return PROBLEMS[problem] if problem else ""
+
+    @property
+    def scores(self) -> dict[int, Score]:
+        """The scores of the run's models on its held-out examples, by round."""
+        return {number: data.score for number, data in sorted(self.evaluations.items()) if data.score}
+
+    @property
+    def alone(self) -> dict[int, Score]:
+        """The scores of the model that it trains alone, by round."""
+        return {number: data.alone for number, data in sorted(self.evaluations.items()) if data.alone}
+
+    def best_alone(self, measure: Measure) -> int | None:
+        """Return the best round of ``alone``. A named mean has no known direction, so its newest round counts."""
+        values = {number: value for number, score in self.alone.items() if (value := measure.of(score)) is not None}
+        if not (values and measure.is_criterion):
+            return max(values, default=None)
+        return (max if measure.is_more_better else min)(values, key=values.__getitem__)

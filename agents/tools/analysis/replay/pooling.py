@@ -1,0 +1,77 @@
+"""Replay the evaluations of real users from their sums. That needs no examples, and cannot show that a sum is true."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+
+from fedbus.agents.core.learning.score_sums import fits_classes
+from fedbus.agents.core.learning.scores import scored_classes
+from fedbus.agents.core.schemas.events import (
+    EvaluationFailed,
+    ModelEvaluated,
+    ModelPublished,
+    RunStarted,
+    UserEvaluated,
+)
+from fedbus.agents.core.schemas.real_users import UserSums
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.runtime.pooling import pooled_evaluation, score_of_sums
+from fedbus.agents.tools.analysis.replay.outcome import Replay
+from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
+from fedbus.bus.interface import Objects
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.schemas.envelope import Stored
+
+
+class PoolingReplay:
+    """Computes each user's score and each pooled evaluation again. It only reads from ``objects``."""
+
+    def __init__(self, started: RunStarted, classes: tuple[str, ...], objects: Objects) -> None:
+        self._started, self._classes, self._objects = started, classes, objects
+        self._models = {0: started.base_model.sha256}
+        self._answers = defaultdict[int, dict[str, UserEvaluated]](dict)
+
+    async def check(self, stored: Stored, outcome: Replay) -> None:
+        """Compare an event with the sums, if it has scores or says that there are none."""
+        match data := stored.event.data:
+            case ModelPublished():
+                self._models.setdefault(data.round, data.model.sha256)
+            case UserEvaluated():
+                what = f"the scores of {data.user} in round {data.round}"
+                outcome.expect(stored, "evaluator", what, await self._answer(data))
+            # Other failures come from the evaluator's machine.
+            case EvaluationFailed() if not data.reason.startswith("no scores"):
+                pass
+            case ModelEvaluated() | EvaluationFailed():
+                what = f"the pooled scores of round {data.round}"
+                outcome.expect(stored, "evaluator", what, await self._pooled(data.round))
+
+    async def _answer(self, data: UserEvaluated) -> UserEvaluated | str:
+        config, score, examples = self._started.config, None, 0
+        if data.user not in config.real_users:
+            return "nothing: the run has no such user"
+        if data.sums is not None:
+            try:
+                sums = UserSums.model_validate_json(await self._objects.get(data.sums))
+            except (ObjectMissingError, ObjectCorruptError, ValueError):
+                return "nothing: its sums are missing or damaged"
+            if not fits_classes(sums, scored_classes(config.kind, self._classes)):
+                return "nothing: its sums have other classes than the run"
+            score, examples = score_of_sums(config, self._classes, sums), sum(part.examples for part in sums.parts)
+        self._answers[data.round].setdefault(data.user, data)
+        score = data.score if score and data.score and _agree(score, data.score) else score
+        return data.model_copy(update={"score": score, "examples": examples, "model": self._models.get(data.round, "")})
+
+    async def _pooled(self, number: int) -> ModelEvaluated | EvaluationFailed | str:
+        of_base, answers = (list(self._answers[each].values()) for each in (0, number))
+        if min(len(of_base), len(answers)) < len(self._started.config.real_users):
+            return "nothing: the answer of a user is missing"
+        sums = {data.sums.sha256: await self._objects.get(data.sums) for data in (*of_base, *answers) if data.sums}
+        return await pooled_evaluation(MemoryObjects(sums), self._started, self._classes, of_base, answers)
+
+
+def _agree(*scores: Score) -> bool:
+    """Return whether two scores differ only in their last digits, which depend on the user's version of Python."""
+    new, old = ({**score.measures(), None: score.of_class or 0} for score in scores)
+    return new.keys() == old.keys() and all(math.isclose(new[key], old[key], abs_tol=1e-12) for key in new)

@@ -1,0 +1,72 @@
+"""Format the report of a run with real users: the tables of its rounds and of its users, and who was absent."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.measures import LOSS
+from fedbus.agents.core.views.metric import BEST_MARK, epsilon_text
+from fedbus.agents.tools.analysis.report.build import RoundReport, RunReport
+from fedbus.agents.tools.analysis.text_tables import NONE, TextTable
+from fedbus.data.wording import first_of
+
+MAX_MEASURES = 3
+"""Most measures in the table of rounds. report.json has all."""
+
+
+def pooled_table(report: RunReport) -> TextTable:
+    """Return the pooled scores of each model, with the numbers of users who have scored and trained it."""
+    base = [RoundReport(round=0, **report.base.figures(), scored_by=report.base_scored_by)] if report.base else []
+    criterion, models = Criterion.parse(report.best_by), [*base, *report.rounds]
+    known = dict.fromkeys(each for row in models for each in row.measures())
+    wanted = (each for each in known if not each.is_per_class or not report.base or report.base.recall is None)
+    shown = [each for each in dict.fromkeys((report.metric, LOSS, *wanted)) if each in known][:MAX_MEASURES]
+    values = {criterion.metric(): criterion.value} if criterion.class_name else {}
+    best = report.best.round if report.best and report.compared else None
+    has_noise = report.privacy is not None and report.privacy.epsilon is not None
+    rows = [
+        (
+            BEST_MARK * (row.round == best) + str(row.round or "base"),
+            *(each.text(values.get(each, each.of)(row), NONE) for each in (*values, *shown)),
+            f"{len(row.scored_by)}/{report.users}" if row.scored_by else NONE,
+            "failed" if row.failed else f"{row.updates_accepted}/{report.users}" if row.round else NONE,
+            *[epsilon_text(row.privacy.epsilon) if row.privacy else NONE] * has_noise,
+            NONE if row.seconds is None else f"{row.seconds:.1f}",
+        )
+        for row in models
+    ]
+    headings = ("round", *(it.name for it in (*values, *shown)), "scored by", "updates", *["ε"] * has_noise, "seconds")
+    return TextTable(f"{report.run}: {report.status}", headings, rows)
+
+
+def real_users_table(report: RunReport) -> TextTable:
+    """Return a row for each user, with its score of the base model, of the newest model, and of its best one alone."""
+    measure, newest = report.metric, max(user.round or 0 for user in report.real_users)
+    rows = [
+        (
+            user.user,
+            *(NONE if count is None else f"{count:,}" for count in (user.examples, user.held_out)),
+            measure.text(measure.of(user.base), NONE),
+            measure.text(measure.of(user.together), NONE) + f" (round {user.round})" * (0 < (user.round or 0) < newest),
+            f"{measure.text(measure.of(user.alone))} (round {user.alone_round})" if user.alone else NONE,
+        )
+        for user in report.real_users
+    ]
+    which = "best" if measure.is_criterion else "newest"
+    caption = f"{measure.name} on each site's held-out examples. Together: the model of round {newest}." * bool(newest)
+    if any(user.alone for user in report.real_users):
+        caption += f" Alone: a model that the site trains by itself, at its {which} round."
+    return TextTable(caption, ("site", "examples", "held out", "base", "together", f"{which} alone"), rows)
+
+
+def absences(report: RunReport) -> Iterator[str]:
+    """Yield a line for each user that has a problem, was excused, or has no scores."""
+    for user in report.real_users:
+        if user.problem:
+            yield f"{user.user} does not take part: {user.problem}"
+        elif user.why_no_scores:
+            yield f"{user.user} has no scores: {user.why_no_scores}"
+        for reason in dict.fromkeys(user.excused.values()):
+            rounds = [str(number) for number, why in user.excused.items() if why == reason]
+            yield f"{user.user} was excused in round{'s' * (len(rounds) > 1)} {first_of(rounds, 10)}: {reason}"
