@@ -5,13 +5,14 @@ from __future__ import annotations
 import logging
 import os
 import warnings
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.setting_list import SITE_SOURCES
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
@@ -51,13 +52,18 @@ Settings = Mapping[str, Any] | str | os.PathLike[str] | RunConfig
 
 @contextmanager
 def prepared_run(
-    config: Settings | None, settings: Mapping[str, Any], data: Data, model: Artifacts
+    config: Settings | None,
+    settings: Mapping[str, Any],
+    data: Data,
+    model: Artifacts,
+    find_sites: Callable[[RunRequest], RunRequest] = lambda request: request,
 ) -> Iterator[PreparedRun]:
     """Prepare the run for the arguments of a function such as ``fedbus.simulate``. Its files last for the block.
 
     Args:
         config: all settings at once, or None.
         settings: single settings.
+        find_sites: returns the request with the final names of its sites.
 
     Raises:
         TypeError: ``config`` is combined with single settings, data or a model.
@@ -72,7 +78,7 @@ def prepared_run(
     request = request_of(chosen, data, model) if isinstance(chosen, Mapping) else RunRequest.from_file(Path(chosen))
     # Raw data take long, and the program sees in no other way how they were read.
     with closing(RunPreparer(PreparationListener(_log) if is_raw(request.source("data")) else None)) as preparer:
-        yield preparer.prepare(request)
+        yield preparer.prepare(find_sites(request))
 
 
 def config_or_settings(config: Settings | None, settings: Mapping[str, Any]) -> Settings:
@@ -88,10 +94,12 @@ def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> Run
     if isinstance(strategy := result.get("strategy"), type):
         result["strategy"] = name_of(strategy)
     sources = result["sources"] = dict(result.get("sources", {}))
+    sources |= {name: value for name in SITE_SOURCES if (value := result.pop(name, None)) is not None}
     if data is not None:
         sources["data"] = _path_of(data)
     if isinstance(model, str | os.PathLike):
-        sources["model" if _is_pretrained(Path(model), sources.get("data")) else "artifacts"] = os.fspath(model)
+        raw = sources.get("data", sources.get("like"))
+        sources["model" if _is_pretrained(Path(model), raw) else "artifacts"] = os.fspath(model)
     elif model is not None:
         if not hasattr(model, "folder"):
             raise WrongArgumentError(

@@ -19,6 +19,7 @@ from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.report import read_details
 from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.analysis.tables import TableName, TableUnknownError, table_of
+from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import parse_clients
 from fedbus.agents.tools.system.local_system import GatewayNotReadyError, running_system
@@ -84,7 +85,7 @@ class Fedbus:
         """Start a run and its first round.
 
         Settings have the names that ``fedbus run start --config`` knows: ``start(users=10, rounds=3)``. All are
-        optional.
+        optional. ``start(sites="all", like="schema.json")`` trains at invited sites, and ``code=`` names their code.
 
         Args:
             config: All settings at once instead of keyword arguments: the path of a TOML file, a mapping with the same
@@ -120,7 +121,13 @@ class Fedbus:
             elif from_round is not None:
                 raise TypeError("start() takes from_round only with from_run")
             else:
-                file = await asyncio.to_thread(lambda: files.enter_context(prepared_run(chosen, {}, data, model)))
+                loop = asyncio.get_running_loop()
+
+                def find_sites(request: RunRequest) -> RunRequest:
+                    return asyncio.run_coroutine_threadsafe(request.at_invited(self._bus), loop).result()
+
+                prepared = prepared_run(chosen, {}, data, model, find_sites)
+                file = await asyncio.to_thread(lambda: files.enter_context(prepared))
             warn_of(await start_notices(file, self._bus.objects))
             await begin_run(self._bus, run, file.config, file.sources, first_round=go)
         return await self.get_run(run)

@@ -119,9 +119,8 @@ def _impossible_numbers(config: RunConfig, spec: ProtectionSpec) -> Iterator[Con
     if stragglers is not None and stragglers.drop:
         updates = min(updates, config.selected_users - int(stragglers.fraction * config.selected_users + 0.5))
     if updates < spec.min_users:
-        more = (
-            "a larger `asynchronous.buffer`" if config.asynchronous and config.asynchronous.buffer else "more `users`"
-        )
+        users = "more `sites`" if config.sites else "more `users`"
+        more = "a larger `asynchronous.buffer`" if config.asynchronous and config.asynchronous.buffer else users
         yield (
             f"a round has {number_of(updates, 'updates')}, and helpers reveal no sum of fewer than {spec.min_users}",
             f"use {more} or a larger `fraction`; a smaller `protection.min_users` hides each update among fewer",

@@ -19,7 +19,7 @@ from fedbus.agents.core.privacy.masks import MAX_PARAMETERS, report_deviation
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError, check_protection
 from fedbus.agents.core.rounds.unmasking import MAX_REPORT_DEVIATION
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, OWN_HELPER
+from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, MAX_CLIP_NORM, OWN_HELPER
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 
@@ -103,6 +103,14 @@ def protection_notices(
 def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     helpers = f"{'helper' if len(terms.helpers) == 1 else 'helpers'} {', '.join(terms.helpers)}"
     norm = f"{config.clip_norm:g}{' at first' if config.protection and config.protection.adaptive_clipping else ''}"
+    if config.sites:
+        yield Notice("All sites weigh the same. Their scores, summaries and numbers of examples are not masked.")
+        if terms.epsilon is None and config.clip_norm == MAX_CLIP_NORM:
+            yield Notice(
+                f"Masked run: the server gets only sums of at least {terms.min_users} sites ({helpers}). They have no "
+                "noise, and can still reveal examples."
+            )
+            return
     yield Notice(
         f"Protected run: updates are clipped to the norm {norm}, and summed over at least {terms.min_users} users, "
         f"with the noise {terms.noise:g} ({helpers})."
@@ -129,7 +137,8 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
             f"else's helper: name both {OWN_HELPER} and the other one in `protection.helpers`.",
             True,
         )
-    yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
+    if not config.sites:
+        yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
     yield Notice("One hostile client can spoil a sum, so invite only people whom you know.")
     if config.steps.select == "mismatched":
         yield Notice(

@@ -13,6 +13,7 @@ from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of
 from fedbus.agents.core.learning.task_types import check_task_type, traits_of
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
 from fedbus.agents.core.rounds.protected_settings import check_protection
+from fedbus.agents.core.rounds.site_settings import site_conflicts
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import (
     FEDNOVA,
@@ -52,6 +53,8 @@ def check_settings(config: RunConfig) -> None:
     """
     if config.kind != OWN_CODE or not config.code_digest:
         check_task_type(config.kind)
+    for reason, hint in site_conflicts(config):
+        raise SettingsConflictError(reason, hint=hint)
     check_protection(config)
     if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(config.round_updates):
         raise SettingsConflictError(
@@ -87,19 +90,22 @@ def _check_target(config: RunConfig) -> None:
         )
 
 
-def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[np.int64]) -> None:
+def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[np.int64] | None) -> None:
     """Check that the held-out examples can measure the run's criterion, and decide when it stops.
 
     Args:
         classes: the names of the model's classes.
-        labels: the class index of each held-out example.
+        labels: the class index of each held-out example, or None if real users keep these examples.
 
     Raises:
         SettingsConflictError: the model has no such measure or class, or there are too few examples for it.
     """
-    criterion, halves = config.criterion, halves_of(len(labels))
+    criterion = config.criterion
     if problem := criterion.problem_with(classes, is_quantity=traits_of(config.kind).quantity):
         raise SettingsConflictError(f"`best_by={criterion}`: {problem}")
+    if labels is None:
+        return
+    halves = halves_of(len(labels))
     more = "hold out more examples: fedbus data prepare SOURCE --held-out FRACTION"
     if halves is None and config.has_stop_rule:
         raise SettingsConflictError(
@@ -208,7 +214,7 @@ def uses_methods(config: RunConfig) -> bool:
 
 def depends_on_model(config: RunConfig) -> bool:
     """Return whether ``check_methods`` can refuse a run with these settings."""
-    return config.strategy in (FEDNOVA, Whitened.NAME) or uses_methods(config)
+    return config.kind != OWN_CODE and (config.strategy in (FEDNOVA, Whitened.NAME) or uses_methods(config))
 
 
 def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:

@@ -280,7 +280,8 @@ class TrainingSpec(LocalMethods):
     # Slow clients then contribute less work instead of none, as in FedProx. Each client takes at least one step.
     time_limit_s: float | None = setting(
         None,
-        "Seconds after which a client ends its training with the current step, and uploads what it has trained.",
+        "Seconds after which a client ends its training with the current step, and uploads what it has trained. "
+        "A site's own code fails instead.",
         gt=0,
         le=86_400,
         option="--time-limit",
@@ -300,7 +301,8 @@ class QuorumSpec(Frozen):
 
     fraction: float = setting(
         1.0,
-        "Fraction of a round's users whose updates close it. Below 1, the result depends on timing.",
+        "Fraction of a round's users whose updates close it. Below 1, the result depends on timing. A round "
+        "also waits for every connected site.",
         gt=0,
         le=1,
         option="--quorum",
@@ -318,7 +320,8 @@ class QuorumSpec(Frozen):
     )
     deadline_s: float = setting(
         300.0,
-        "Seconds after which a round without its quorum is extended, or fails.",
+        "Seconds after which a round without its quorum is extended, or fails. At sites: after which a round with "
+        "its quorum leaves an absent site out.",
         gt=0,
         le=86_400,
         option="--deadline",

@@ -23,7 +23,13 @@ from fedbus.bus.schemas.values import Frozen
 Settings = Mapping[str, Any]
 """Settings as in a run file, with tables in tables."""
 GROUPS: tuple[Group, ...] = get_args(Group)
+SITE_SOURCES = ("like", "code", "initial", "python")
+"""The sources that only a run at sites has. Python takes them as arguments too."""
 _NO_PATHS = "the dashboard must not open paths on the gateway's machine"
+
+
+def _site_source(help: str) -> Any:
+    return setting(None, help, group="Sites", metavar="FILE", why_no_form=_NO_PATHS)
 
 
 class SourcesSpec(Frozen):
@@ -67,12 +73,23 @@ class SourcesSpec(Frozen):
     sites: tuple[Path, ...] = setting(
         (), "Add the users of these edge sites.", option="--site", metavar="SITE.json", why_no_form=_NO_PATHS
     )
+    like: Path | None = _site_source("Schema of the sites' data, which fedbus site schema writes.")
+    code: Path | None = _site_source("The sites' own code: a Python file, or flower:FOLDER. Each site has a copy.")
+    initial: Path | None = _site_source("File with the first model of own code, in place of its function initial.")
+    python: Path | None = _site_source("Interpreter that calls the code's function initial, if not that of fedbus.")
 
 
 class _RunWithSources(RunConfig, defer_build=True):
     """All that a run file can set. Only its fields are read, so pydantic need not build a validator."""
 
     sources: SourcesSpec = setting(SourcesSpec(), "Files with the data and the model.", group="Data and model")
+    masked: bool = setting(
+        False,
+        "Sites mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3 "
+        "with the largest --max-update-norm.",
+        group="Sites",
+        why_no_form="it is short for other settings",
+    )
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)

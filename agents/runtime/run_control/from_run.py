@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from typing import Any
 
 from fedbus.agents.core.rounds.protected_settings import with_same_noise
 from fedbus.agents.core.rounds.user_states import UserStates
@@ -21,10 +22,11 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import ForkedFrom
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
-from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import DataAtSitesError, RunDataset
 from fedbus.agents.core.schemas.setting_list import Settings, flat
 from fedbus.agents.core.views.best import ScoredRound, name_of
 from fedbus.agents.core.views.metric import criterion_text
+from fedbus.agents.runtime.own_code.model import code_digest
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS
 from fedbus.agents.runtime.run_control.run_file import (
     PreparedRun,
@@ -36,7 +38,9 @@ from fedbus.agents.runtime.run_control.run_file import (
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far, find_models
 from fedbus.agents.runtime.run_control.run_setup import put_with_states
 from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunObjects, RunSources
+from fedbus.agents.runtime.run_control.site_lookup import with_invited
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
+from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.recording.files import read_document
 from fedbus.bus.schemas.envelope import Stored
@@ -80,7 +84,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
         SettingsConflictError: the settings contradict each other.
         FedbusError: the strategy, one of its settings or the encoding is unknown.
     """
-    changes = config_names(changes)
+    changes = await with_sites_of(bus, started, config_names(changes))
     run_models = await find_models(bus, started)
     number = run_models.pick(choice)
     model, scored = run_models.models[number], run_models.scores.get(number)
@@ -94,6 +98,35 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     if has_data and isinstance(file.sources, RunSources):
         file = replace(file, sources=DataForModel(file.sources, started.artifacts, model, started.dataset))
     return Successor(started.run, number, scored, run_models.warning(number) if choice is None else "", file)
+
+
+async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -> dict[str, Any]:
+    """Return the changes to a run at sites with the next run's sites, and the digest of any new code. Other runs pass.
+
+    Raises:
+        FedbusError: a site has no valid invitation, or the changes move the data between server and sites.
+    """
+    config, changes = started.config, dict(changes)
+    if not config.sites:
+        if changes.get("sites"):
+            raise RunFileError(f"{started.run} has its examples on the server", hint="leave `sites` out")
+        return changes
+    sources = dict(changes.pop("sources", {}))
+    if config.code_digest and "code" in sources:
+        changes["code_digest"] = code_digest(str(sources.pop("code")))
+    for key in [f"sources.{name}" for name in sources] + ["examples_per_user"] * ("images_per_user" in changes):
+        raise RunFileError(f"the new run reads the sites' data and model as {started.run} did", hint=f"omit `{key}`")
+    assert isinstance(bus, Bus), "simulations have called check_on_server"
+    return await with_invited(bus, {"sites": config.sites} | changes)
+
+
+def check_on_server(started: RunStarted) -> None:
+    """Raise DataAtSitesError if a run cannot be forked or simulated again, because its sites keep the data."""
+    if started.config.sites:
+        raise DataAtSitesError(
+            f"the examples and states of {started.run} stay at its sites",
+            hint=f"continue there: fedbus run start --from {started.run}",
+        )
 
 
 async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config: RunConfig) -> None:
@@ -129,7 +162,7 @@ def _check_changes(started: RunStarted, changes: Settings, *, has_data: bool) ->
     if has_data:
         return
     changed = [path for path, _ in flat(changes) if path in PARTITION_PATHS or path.startswith("sources.")]
-    if changed:
+    if changed and not started.config.sites:
         raise RunFileError(
             f"{changed[0]} cannot be changed, because the new run uses the partition of {run}",
             hint="pass `sources.data=DATASET` to create a new partition",
@@ -176,6 +209,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         RunFileError: a setting cannot be changed, or the other run has no further rounds.
         FedbusError: see ``successor_of``.
     """
+    check_on_server(started)
     changes = config_names(changes)
     if "sources" in changes:
         raise RunFileError(

@@ -19,6 +19,7 @@ from fedbus.agents.core.learning.augment import augmentation_for, default_augmen
 from fedbus.agents.core.rounds.protected_settings import with_changed_protection
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import (
     LabellingSpec,
     RunConfig,
@@ -115,7 +116,7 @@ def resolve_settings(content: Settings, folder: Path, where: str = "settings") -
         training.setdefault("augmentation", default_augmentation().model_dump())
         _check_keys(content, "")
         # With sites or stored objects, ``sources.users`` names the sample although the run has other data.
-        only_sample = objects is None and not sources.sites and is_sample(sources.users)
+        only_sample = objects is None and not (sources.sites or content.get("sites")) and is_sample(sources.users)
         config = with_defaults(RunConfig.model_validate(content), sample=only_sample)
         labelling = with_absolute_model(config.labelling, folder)
         config = config.model_copy(update={"labelling": labelling})
@@ -213,7 +214,20 @@ def config_names(settings: Settings, table: str = "") -> dict[str, Any]:
             raise RunFileError(f"{name} is a table of settings", hint=f"set one of them, such as {name}.{example}")
         else:
             result[setting.field_name] = setting.stored(value)
-    return result
+    return _with_masks(result) if not table and "masked" in result else result
+
+
+def _with_masks(settings: dict[str, Any]) -> dict[str, Any]:
+    """Replace ``masked`` by the settings that it stands for. The sums of 2,000 users have room for that norm."""
+    if not isinstance(is_masked := settings.pop("masked"), bool):
+        raise RunFileError("`masked` is true or false")
+    if not is_masked:
+        return settings
+    given = settings.get("protection", {})
+    if not isinstance(given, Mapping) or given.get("noise") or given.get("epsilon"):
+        raise RunFileError("`masked` is protection without noise", hint="for noise, use `protection.enabled` instead")
+    protection = {"noise": 0.0, "epsilon": None, "min_users": 3, **given}
+    return {"max_update_norm": MAX_CLIP_NORM, **settings, "protection": protection}
 
 
 def objects_of(started: RunStarted) -> RunObjects:

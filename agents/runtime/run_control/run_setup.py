@@ -35,16 +35,19 @@ from fedbus.agents.runtime.run_control.run_sources import (
     ReadSources,
     RunObjects,
     RunSources,
+    SiteSources,
     StoredSources,
     read_sources,
     user_name,
 )
+from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
 from fedbus.bus.objects.store import SHORT_BYTES
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.tokens import holder_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples, encode_examples
@@ -76,9 +79,25 @@ async def start_run(
         stored = await _find_objects(bus, config, sources)
     elif isinstance(sources, DataForModel):
         stored = await _put_data_for_model(bus, config, sources)
+    elif isinstance(sources, SiteSources):
+        stored = await _put_site_sources(bus, config, sources)
     else:
         stored = await put_sources(bus, config, sources)
     return await publish_start(bus, run, config, stored, simulated)
+
+
+def _site_users(config: RunConfig) -> tuple[UserShard, ...]:
+    return tuple(UserShard(user=site, shard=None, holder=holder_of(site)) for site in config.sites)
+
+
+async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSources) -> StoredSources:
+    manifest = sources.manifest
+    check_protected_start(config, manifest.trainable_count)
+    if isinstance(manifest, ArtifactManifest):
+        check_methods(config, manifest)
+    dataset = await put_document(bus.objects, RunDataset(users=_site_users(config), held_out=None, **sources.fields))
+    artifacts = await put_artifacts(bus, manifest, sources.artifacts)
+    return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, partition=None)
 
 
 async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -> StoredSources:
@@ -99,6 +118,12 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
             f"the run's dataset {refs['dataset'].name} is malformed: {describe_error(error)}",
             hint="replace [objects] by files under [sources]",
         ) from None
+    if bool(config.sites) != (dataset.held_out is None):
+        where, hint = ("on the server", "leave `sites` out") if config.sites else ("at sites", "name them in `sites`")
+        raise DataMismatchError(f"the earlier run has its examples {where}", hint=hint)
+    if config.sites:
+        dataset = dataset.model_copy(update={"users": _site_users(config)})
+        refs["dataset"] = await put_document(bus.objects, dataset)
     if len(dataset.users) != config.users:
         raise DataMismatchError(
             f"the run's dataset has {len(dataset.users)} users, and its settings {config.users}",
@@ -147,7 +172,7 @@ async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> 
     )
 
 
-async def put_artifacts(bus: EventBus, manifest: ArtifactManifest, folder: Path) -> Ref:
+async def put_artifacts(bus: EventBus, manifest: ArtifactManifest | CodeManifest, folder: Path) -> Ref:
     """Store the files of a model, and its manifest, whose reference it returns."""
     for file in manifest.files.values():
         await bus.objects.put_file(folder / file.path, file.media_type)
@@ -164,12 +189,14 @@ async def publish_start(
     """
     if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
         dataset = RunDataset.model_validate_json(await bus.objects.get(sources.dataset))
-        if (labels := decode_examples(await bus.objects.get(dataset.held_out), None)[1]) is not None:
+        if dataset.held_out is None:
+            check_criterion(config, dataset.classes, None)
+        elif (labels := decode_examples(await bus.objects.get(dataset.held_out), None)[1]) is not None:
             check_criterion(config, dataset.classes, labels)
     try:
         batch_norms = batch_norms_of(ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts)))
     except ValidationError:
-        # Clients return the tasks of such a run with the reason.
+        # Own code has no graph. Clients return the tasks of any other such run with the reason.
         batch_norms = ()
     started = RunStarted(
         run=run,
@@ -293,14 +320,14 @@ async def _with_backdoor(
             hint=f"use target=0 to target={len(dataset.classes) - 1}",
         )
     users = {user.user: user for user in dataset.users}
-    if at_site := next((name for name in attackers if users[name].shard.site), None):
+    if at_site := next((name for name in attackers if users[name].examples.site), None):
         raise AttackError(
             f"the images of {at_site} do not leave their edge site, so they cannot get a patch",
             hint="choose another attack, or other hostile users with seed=1",
         )
 
     async def patch(name: str) -> UserShard:
-        clean = users[name].shard
+        clean = users[name].examples
         images = decode_examples(await bus.objects.get(clean))[0].copy()
         chosen = np.array(sorted(patched_examples(config, spec, name, len(images))))
         images[chosen] = with_patch(images[chosen])

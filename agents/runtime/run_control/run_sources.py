@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -24,6 +25,7 @@ from fedbus.agents.runtime.run_control.data_checks import (
     check_labelled,
     check_schema,
 )
+from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.schemas.values import MAX_USERS, ObjectName, Ref
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, load_dataset
@@ -79,8 +81,24 @@ class RunObjects(BaseModel):
     forked_from: ForkedFrom | None = Field(default=None, exclude_if=lambda origin: origin is None)
 
 
-AnySources = RunSources | RunObjects | DataForModel
-"""Sources of a run's data and model: files, the object store, or new data files for a model in the store."""
+@dataclass(frozen=True)
+class SiteSources:
+    """The model of a run at sites, which keep their data.
+
+    Attributes:
+        fields: the fields of ``RunDataset`` that tell sites how to read their data.
+        code, python: own code and its interpreter, with which a simulation trains. Neither is stored.
+    """
+
+    artifacts: Path
+    manifest: ArtifactManifest | CodeManifest
+    fields: Mapping[str, Any]
+    code: str | None = None
+    python: Path | None = None
+
+
+AnySources = RunSources | RunObjects | DataForModel | SiteSources
+"""Sources of a run's data and model: files, the object store, new data for a stored model, or sites."""
 
 
 @dataclass(frozen=True)
@@ -114,6 +132,8 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
     Args:
         manifest: the manifest of a model that another run trained. By default, the model in ``sources.artifacts``.
     """
+    if config.sites:
+        raise DataMismatchError("a run at sites has no data on the server", hint="use `sources.like` or `sources.code`")
     if config.users > MAX_USERS:
         raise DataMismatchError(
             f"a run has at most {MAX_USERS:,} users with examples, not {config.users:,}",

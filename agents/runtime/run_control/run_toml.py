@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping
 
 from fedbus.agents.core.schemas.events import RunStarted
@@ -27,14 +28,19 @@ _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE st
 
 def as_toml(started: RunStarted) -> str:
     """Return a run file that starts the same run again on the same bus."""
-    return _HEAD.format(
-        run=started.run, partition=json.dumps(started.partition or RunSources.partition)
-    ) + settings_toml(started.config, objects_of(started).model_copy(update={"forked_from": started.forked_from}))
+    head = _HEAD.format(run=started.run, partition=json.dumps(started.partition or RunSources.partition))
+    if started.config.sites:
+        head = head.partition("# artifacts =")[0] + '# like = "schema.json"\n# code = "FILE.py"\n\n'
+    return head + settings_toml(
+        started.config, objects_of(started).model_copy(update={"forked_from": started.forked_from})
+    )
 
 
 def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = None) -> str:
     """Return a run file with these settings. Without ``sources`` the run uses the bundled sample and model."""
     content = file_names(config.model_dump(mode="json"))
+    if config.sites:
+        del content["users"], content["examples_per_user"]
     if isinstance(sources, RunObjects):
         content["objects"] = sources.model_dump()
     elif sources is not None and sources != RunSources():
@@ -50,7 +56,8 @@ def _lines(content: Settings, table: str = "") -> Iterator[str]:
         yield f"\n[{table}]"
     for name, value in plain.items():
         # JSON strings, numbers, booleans and lists are valid TOML.
-        yield f"{name} = {json.dumps(value, ensure_ascii=True)}"
+        key = name if re.fullmatch(r"[\w-]+", name, re.ASCII) else json.dumps(name)
+        yield f"{key} = {json.dumps(value, ensure_ascii=True)}"
     for name, value in content.items():
         if isinstance(value, Mapping):
             yield from _lines(value, f"{table}.{name}" if table else name)

@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from datetime import UTC, datetime
+from typing import Any
 
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
 from fedbus.agents.core.schemas.real_users import SiteState
+from fedbus.agents.core.schemas.setting_list import Settings
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import invited_sites
 
@@ -25,3 +28,26 @@ async def site_states(bus: Bus) -> list[SiteState]:
                 seen = (await anext(reports)).sites
                 states |= {it.site: it for it in seen if it.site in away and (it.summary or it.state == "connected")}
     return list(states.values())
+
+
+async def with_invited(bus: Bus, settings: Settings) -> dict[str, Any]:
+    """Return a run's settings with sorted names as ``sites``, and their number as ``users``. Other runs pass.
+
+    Raises:
+        WrongUsageError: a site has no valid invitation.
+    """
+    if not (given := settings.get("sites")):
+        return dict(settings)
+    invited = invited_sites(await bus.tokens.all(), datetime.now(UTC))
+    valid = [site for site, is_valid in invited.items() if is_valid]
+    entries = given if isinstance(given, list | tuple | set) else [given]
+    names = {name.strip() for entry in entries for name in str(entry).split(",")} - {""}
+    sites = sorted(names - {"all"} | set(valid if "all" in names else ()))
+    hint = f"choose `sites` among {', '.join(valid)}, or " * bool(valid) + "invite one: fedbus site invite NAME"
+    for site in (site for site in sites if site not in valid):
+        if site.endswith(".json") or "/" in site:
+            hint = "`sites` takes names; the file of an edge site belongs to `sources.sites`"
+        raise WrongUsageError(f"the site {site!r} is {'revoked' if site in invited else 'not invited'}", hint=hint)
+    if not sites:
+        raise WrongUsageError("the run has no site", hint=hint)
+    return {"users": len(sites), **settings, "sites": sites}

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_notices import DataNotice, data_notices, stored_data_notices
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
-from fedbus.agents.runtime.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects
@@ -38,6 +38,8 @@ async def start_notices(
             return []
         parameters, dataset = facts
         has_sites, notices = dataset.has_sites, stored_data_notices(config, dataset)
+    elif isinstance(sources, SiteSources):
+        parameters, has_sites, notices = sources.manifest.trainable_count, False, []
     else:
         files = sources.data if isinstance(sources, DataForModel) else sources
         has_sites, notices = bool(files.sites), data_notices(config, files)
@@ -51,7 +53,7 @@ async def start_notices(
 async def _manifest_of(sources: AnySources, objects: Objects | None) -> ArtifactManifest | None:
     """Return the manifest of the run's model, or None if it cannot be read. The start then reports why."""
     with contextlib.suppress(FedbusError, OSError, ValidationError):
-        if isinstance(sources, RunSources):
+        if isinstance(sources, RunSources | SiteSources):
             return load_manifest(sources.artifacts, verify=False)
         name = sources.artifacts if isinstance(sources, RunObjects) else sources.artifacts.name
         if objects is not None and (ref := await objects.info(name)) is not None:

@@ -18,19 +18,24 @@ C = TypeVar("C", bound=Callable[..., Any])
 _FOR_COMMANDS: Mapping[str, Mapping[str, Any]] = {
     # Only Python can simulate users without examples, of which there can be more.
     "users": {"limits": {"ge": 1, "le": MAX_USERS}},
+    # The names are checked against the invitations, after they are split at commas.
+    "sites": {"value_type": tuple[str, ...]},
     "quorum.fraction": {
         "limits": {"gt": 0},
         "help": f"{all_settings()['quorum.fraction'].help} A number above 1 is a count of updates.",
     },
 }
-"""How the options of two settings differ from their declarations, by path."""
+"""How the options of some settings differ from their declarations, by path."""
 
 
-def with_settings(*, without: Collection[str] = (), **changes: Mapping[str, Any]) -> Callable[[C], C]:
+def with_settings(
+    *, without: Collection[str] = (), has_sites: bool = False, **changes: Mapping[str, Any]
+) -> Callable[[C], C]:
     """Give a command an option for each setting of a run. It receives them as ``**options``, for ``given_settings``.
 
     Args:
         without: the paths of settings that the command does not take.
+        has_sites: whether it takes the settings of the group Sites.
         changes: attributes of ``Setting`` that differ for this command, by the name of the option.
     """
 
@@ -38,6 +43,7 @@ def with_settings(*, without: Collection[str] = (), **changes: Mapping[str, Any]
         signature = inspect.signature(command, eval_str=True)
         parameters = [own for own in signature.parameters.values() if own.kind != own.VAR_KEYWORD]
         settings = [each for each in settings_with_options() if each.path not in without]
+        settings = [each for each in settings if has_sites or each.group != "Sites"]
         for setting in settings:
             name = _parameter(setting)
             option = option_of(setting.path, **changes.get(name, {}))
@@ -113,7 +119,10 @@ def given_settings(options: Mapping[str, Any]) -> dict[str, Any]:
     Raises:
         typer.BadParameter: a value is not among the choices of its option, or not ``NAME=VALUE``.
     """
-    return nested({setting.path: _value(setting, value) for setting, value in given_options(options).items()})
+    given = {setting.path: _value(setting, value) for setting, value in given_options(options).items()}
+    # A dot in the name of a parameter does not make a table.
+    params = {"params": given.pop("params")} if "params" in given else {}
+    return nested(given) | params
 
 
 def given_options(options: Mapping[str, Any]) -> dict[Setting, Any]:

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.labeller.costs import shutdown_notice
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.from_run import Successor, successor_of
+from fedbus.agents.runtime.run_control.from_run import Successor, successor_of, with_sites_of
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.tools.cli.command_groups import spelled
@@ -96,7 +96,8 @@ async def successor_of_options(
     bus: EventBus, earlier: RunStarted, choice: RoundChoice, options: Mapping[str, Any]
 ) -> Successor:
     """Return the run that starts from a model of an earlier one, with the changes that the options describe."""
-    new = await successor_of(bus, earlier, choice, convert_counts(given_settings(options), earlier.config.users))
+    changes = await with_sites_of(bus, earlier, given_settings(options))
+    new = await successor_of(bus, earlier, choice, convert_counts(changes, earlier.config.users))
     print_defaults(new.file)
     return new
 

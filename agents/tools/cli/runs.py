@@ -35,6 +35,7 @@ from fedbus.agents.tools.cli.run_options import (
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
 from fedbus.agents.tools.starting.raw_sources import is_raw
+from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.bus.schemas.subjects import valid_token
@@ -46,10 +47,11 @@ round_app = typer.Typer(no_args_is_help=True, help="Start rounds of a run.")
 
 
 @with_settings(
+    has_sites=True,
     users={
         "limits": {"ge": 0, "le": MAX_USERS},
         "help": "Number of simulated users, in addition to those of edge sites.",
-    }
+    },
 )
 def run_start(
     name: RunName = "",
@@ -72,16 +74,20 @@ def run_start(
     if from_run:
         asyncio.run(_start_from(options, run, from_run, choice, start_round))
         return
+    for site in options["site"] or ():
+        if not site.exists() and site.stem == str(site):
+            raise typer.BadParameter(f"--site takes the file of an edge site; for invited sites, use --sites {site}")
     request = request_of(options, config_file)
-    if is_raw(request.source("data")):
-        asyncio.run(_check_can_start(run))
+    if is_raw(request.source("data")) or request.settings.get("sites"):
+        request = asyncio.run(_checked(run, request))
     asyncio.run(_run_start(run, prepare_in_terminal(request), start_round))
 
 
-async def _check_can_start(run: str) -> None:
-    """Find a missing broker or a taken name before a preparation of minutes."""
+async def _checked(run: str, request: RunRequest) -> RunRequest:
+    """Find a missing broker, a taken name or an unknown site before a preparation of minutes."""
     async with connected("cli", writes=True) as bus:
         await check_free(bus, run)
+        return await request.at_invited(bus)
 
 
 async def _run_start(run: str, file: PreparedRun, start_round: bool) -> None:
@@ -113,10 +119,11 @@ async def _begin(
                 f"{ended.reason}",
                 soft_wrap=True,
             )
-    at_sites = await users_at_sites(bus, started)
-    simulated = config.users - at_sites
+    at_sites = 0 if config.sites else await users_at_sites(bus, started)
+    simulated = config.users - at_sites - len(config.sites)
     users = [f"{number_of(simulated, 'users')} with {examples_per_user(started)} each"] if simulated else []
     users += [f"{number_of(at_sites, 'users')} at edge sites"] if at_sites else []
+    users += [f"{number_of(len(config.sites), 'sites')} ({', '.join(config.sites)})"] if config.sites else []
     console.print(f"{run}: {' and '.join(users)}, {number_of(config.rounds, 'rounds')}, {config.strategy}")
     if start_round:
         console.print(f"round 1 started; follow it with: fedbus watch {run}")

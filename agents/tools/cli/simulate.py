@@ -16,10 +16,11 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
+from fedbus.agents.runtime.run_control.from_run import check_on_server
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
-from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources, SiteSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.model_export import (
     ExportFormat,
@@ -182,11 +183,12 @@ async def _from_run(
 ) -> tuple[PreparedRun, CopiedSources]:
     """Return the settings of a run that starts from a model of another one, and copy what it needs."""
     async with opened_run(run, command="simulate") as source:
+        check_on_server(source.started)
         new = await successor_of_options(source.bus, source.started, choice, options)
         if new.warning:
             errors.print(new.warning, soft_wrap=True)
         console.print(f"the simulation starts from {new}", soft_wrap=True)
-        assert not isinstance(new.file.sources, RunSources)
+        assert not isinstance(new.file.sources, RunSources | SiteSources)
         return new.file, await copy_sources(source.bus, new.file.sources, folder)
 
 

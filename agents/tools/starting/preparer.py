@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.setting_list import Settings, all_settings, nested, tables_merged
+from fedbus.agents.core.schemas.setting_list import SITE_SOURCES, Settings, all_settings, nested, tables_merged
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -45,6 +45,7 @@ from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.starting.raw_sources import check_labels, is_raw, label_held_out, prepare_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
+from fedbus.agents.tools.starting.site_run import prepare_at_sites
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.dataset import MANIFEST_NAME, load_dataset
 from fedbus.data.errors import PreparationError
@@ -84,6 +85,12 @@ class RunPreparer:
             RunFileError: a setting is unknown or has an invalid value.
             FedbusError: settings contradict each other, or data, model or labeller cannot be used.
         """
+        if request.knows_sites:
+            request = replace(request, settings=convert_counts(request.settings))
+            if "objects" in request.settings:
+                return resolve_settings(request.settings, request.folder, request.origin)
+            before_labels(run := prepare_at_sites(request, self._new_folder(), self._listener))
+            return run
         settings, conventions = self.fit(request), request.conventions
         if conventions.always_recommends or request.source("model"):
             settings = self._recommend(replace(request, settings=settings))
@@ -224,6 +231,12 @@ class RunPreparer:
 
 def check_sources(request: RunRequest) -> None:
     """Check that a pretrained model comes with photos, and without artifacts. Raise FedbusError if not."""
+    if request.settings.get("sites"):
+        raise WrongUsageError(
+            "only a live run can have `sites`", hint="use fedbus run start, or fedbus.simulate(sites={NAME: FILE})"
+        )
+    for name in filter(request.source, SITE_SOURCES):
+        raise WrongUsageError(f"`sources.{name}` is only for runs at sites", hint="name them with `sites`")
     if request.source("model") is None:
         return
     if request.source("artifacts"):

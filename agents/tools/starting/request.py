@@ -11,7 +11,9 @@ from typing import Any, TypeVar
 from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData
 from fedbus.agents.runtime.run_control.run_file import config_names, read_toml
+from fedbus.agents.runtime.run_control.site_lookup import with_invited
 from fedbus.agents.tools.simulation.simulate import run_to_end
+from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.wording import Progress
@@ -55,17 +57,24 @@ class RunRequest:
         settings: only the given ones, with the names of ``RunConfig``. The table ``sources`` names data and model.
         folder: start of relative paths.
         origin: names the settings in error messages.
+        knows_sites: whether the run is at sites, which the requester has found invited or will simulate.
     """
 
     settings: Settings
     conventions: Conventions
     folder: Path = Path()
     origin: str = "settings"
+    knows_sites: bool = False
 
     @classmethod
     def from_file(cls, path: Path) -> RunRequest:
         """Read a run file. Raise RunFileError if it is not valid TOML."""
         return cls(config_names(read_toml(path)), RUN_FILE, path.parent, str(path))
+
+    async def at_invited(self, bus: Bus) -> RunRequest:
+        """Return the request with the final names of its sites. Raise WrongUsageError if one is not invited."""
+        settings = await with_invited(bus, self.settings)
+        return replace(self, settings=settings, knows_sites=bool(settings.get("sites")))
 
     def source(self, name: str) -> Path | None:
         """Return a path of the table ``sources``. Values of other types are refused later, with all settings."""

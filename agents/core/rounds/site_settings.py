@@ -1,0 +1,60 @@
+"""Name the settings that cannot work in a run at sites, or that the sites' own code would ignore."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedbus.agents.core.rounds.protected_settings import Conflict
+from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, FEDNOVA, QuorumSpec, RunConfig
+from fedbus.agents.core.strategies.whitened import Whitened
+from fedbus.artifacts.task_type_names import OWN_CODE
+
+
+def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
+    """Yield the reason and the remedy for each such setting."""
+    if not config.sites:
+        for name in ("params", "skip_alone", "code_digest"):
+            if getattr(config, name):
+                yield f"`{name}` is only for runs at sites", "add `sites`, or leave it out"
+        return
+    training, quorum, labelling = config.training, config.quorum, config.labelling
+    waits, simulated = "a round waits for every connected site", "it is an experiment with simulated users"
+    labels, shared = "sites have their own labels", "all sites score and export the shared model"
+    for key, is_set, why in (
+        ("`users`", config.users != len(set(config.sites)), "each site is one user"),
+        ("`asynchronous.buffer` or `asynchronous.period_s`", config.asynchronous, waits),
+        ("`quorum.grace_s`", quorum.grace_s, waits),
+        ("`quorum.extensions`", quorum.extensions != QuorumSpec().extensions, waits),
+        ("`attack`", config.attack, simulated),
+        ("`training.stragglers.fraction`", training.stragglers, simulated),
+        ("`held_back`", config.held_back, "each site holds out examples itself"),
+        ("`labelling.provider`", labelling.provider != "truth", labels),
+        ("`labelling.error_rate`", labelling.error_rate, labels),
+        ("`training.personal`", training.personal, shared),
+        ("`training.ditto`", training.ditto, shared),
+    ):
+        if is_set:
+            yield f"a run at sites cannot have {key}: {why}", "leave it out"
+    if config.code_digest:
+        yield from _code_conflicts(config)
+    elif config.params:
+        yield "`params` passes values to the sites' own code, and the run has none", "add `sources.code`"
+
+
+def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
+    training = config.training
+    for key, is_set in {
+        "`training.train_on`": config.steps.select != "all",
+        "`training.epochs`": training.epochs > 1,
+        "`training.batch_size`": config.steps.batch_size != DEFAULT_BATCH_SIZE,
+        "`training.corrections`": training.corrections != "exact",
+        "`training.momentum`": training.momentum,
+        "`training.weight_decay`": training.weight_decay,
+        "`training.proximal`": training.proximal,
+    }.items():
+        if is_set:
+            yield f"the sites' own code would ignore {key}", "apply it in the code, and pass its value with `params`"
+    if config.strategy == FEDNOVA or (config.kind == OWN_CODE and config.strategy == Whitened.NAME):
+        yield f"`strategy={config.strategy}` has to know how sites train, and own code hides it", "use another one"
+    if config.kind == OWN_CODE and config.criterion.needs_classes:
+        yield f"`best_by={config.best_by}` needs counts by class, and own code reports means", "use accuracy or loss"

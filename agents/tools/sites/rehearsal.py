@@ -1,0 +1,131 @@
+"""Simulate a run at sites on one machine. The sites work as live ones do, so the run ends with the same model.
+
+No site is ever absent. A problem ends the simulation with the full error, which a live site keeps to itself.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+
+from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, TaskAssigned, UserEvaluated
+from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.runtime.pooling import pooled_evaluation
+from fedbus.agents.runtime.run_control.run_commands import begin_run
+from fedbus.agents.runtime.run_control.run_sources import SiteSources
+from fedbus.agents.tools.simulation.arrivals import InOrder
+from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate, checked_update
+from fedbus.agents.tools.simulation.run import KeptModels, SimulatedRun
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError, run_to_end
+from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
+from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.agents.tools.sites.opening import open_learner
+from fedbus.agents.tools.sites.participant import Participant
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import JSON_TYPE
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
+
+
+def rehearse(
+    run: str, config: RunConfig, sources: SiteSources, data: Mapping[str, Path], options: SimulationOptions
+) -> SimulatedBus:
+    """Simulate a run whose sites have these data, by name.
+
+    Raises:
+        SimulationRefusedError: an option is only for simulated users.
+        SiteProblemError: a site cannot read its data, or its code fails.
+    """
+    for name, value in vars(SimulationOptions(keeps_updates=options.keeps_updates, watch=options.watch)).items():
+        if getattr(options, name) != value:
+            raise SimulationRefusedError(f"{name} is for simulated users, and not for sites", hint="leave it out")
+    arrivals, objects = InOrder(), MemoryObjects()
+    bus = MemoryBus(EventLog(arrivals.clock), objects)
+    started = run_to_end(begin_run(bus, run, config, sources, simulated=Simulated()))
+    dataset = RunDataset.model_validate_json(objects.read(started.dataset))
+    with temporary_folder("sites") as folder, ExitStack() as learners:
+        sites = _Sites(started, dataset, objects, folder, keeps_models=options.keeps_updates)
+        for name in config.sites:
+            (folder / name).mkdir()
+            setup = SiteSetup(data[name], code=sources.code, python=sources.python)
+            own = SiteRun(name, started, dataset, sources.manifest, folder / name, sites.file_of)
+            with _naming(name):
+                sites.members[name] = Participant(setup, own, learners.enter_context(closing(open_learner(setup, own))))
+            bus.log.append(sites.members[name].joined)
+        began, cpu = time.monotonic(), time.process_time()
+        finished = SimulatedRun(
+            bus.log, objects, dataset, arrivals, sites, sites, keeps_updates=options.keeps_updates, watch=options.watch
+        ).finish()
+        cpu = time.process_time() - cpu
+        return SimulatedBus(started, finished, bus, TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(0, cpu, cpu)]))
+
+
+class _Sites:
+    """The ``Crew`` and the ``Evaluations`` of a run at sites."""
+
+    engine = "site native"
+
+    def __init__(
+        self, started: RunStarted, dataset: RunDataset, objects: MemoryObjects, folder: Path, *, keeps_models: bool
+    ) -> None:
+        self._started, self._classes, self._objects, self._folder = started, dataset.classes, objects, folder
+        self._models = KeptModels(started, objects, keeps_all=keeps_models)
+        self._of_base: list[UserEvaluated] = []
+        self._events = deque[Payload]()
+        self.members: dict[str, Participant] = {}
+
+    def file_of(self, ref: Ref) -> Path:
+        if not (path := self._folder / ref.sha256).exists():
+            path.write_bytes(self._objects.read(ref))
+        return path
+
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        for task in tasks:
+            if task.state:
+                (self._folder / task.state.sha256).write_bytes(shared.states[task.user])
+            with _naming(task.user):
+                result = self.members[task.user].train(task, shared.spec, lambda: None)
+            # The files of all rounds could fill the disk.
+            for ref in filter(None, (task.state, shared.spec.control, shared.spec.base_model)):
+                (self._folder / ref.sha256).unlink(missing_ok=True)
+            yield checked_update(task.user, result, shared)
+
+    @property
+    def are_waiting(self) -> bool:
+        return bool(self._events)
+
+    def begin(self, number: int, model: Ref) -> None:
+        answers = []
+        for name, member in self.members.items():
+            with _naming(name):
+                message = member.evaluate(number, model, lambda: None).message
+            sums = message.sums and self._objects.add(message.sums.model_dump_json().encode(), JSON_TYPE)
+            answers.append(message.event.model_copy(update={"sums": sums}))
+        self._of_base = self._of_base or answers
+        pooled = pooled_evaluation(self._objects, self._started, self._classes, self._of_base, answers)
+        self._events += [*answers, without_waiting(pooled)]
+        self._models.add(number, model)
+
+    def next(self) -> Payload:
+        if isinstance(event := self._events.popleft(), ModelEvaluated | EvaluationFailed):
+            self._models.fold(event)
+        return event
+
+
+@contextmanager
+def _naming(site: str) -> Iterator[None]:
+    try:
+        yield
+    except FedbusError as error:
+        error.message = f"{site}: {error.message}"
+        raise

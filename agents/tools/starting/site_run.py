@@ -1,0 +1,98 @@
+"""Prepare a run at sites, whose model comes from a schema or from the sites' own code."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from fedbus.agents.core.learning.encodings import encoded_size
+from fedbus.agents.core.rounds.settings import SettingsConflictError
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE
+from fedbus.agents.core.schemas.setting_list import SourcesSpec, all_settings, flat, tables_merged
+from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.runtime.bundled_files import artifacts_folder
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.own_code.model import code_digest, code_functions, write_initial
+from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
+from fedbus.agents.runtime.run_control.run_sources import SiteSources
+from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
+from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.artifacts.task_type_names import OWN_CODE
+
+_FLOWER = "flower:"
+_OF_SERVER_DATA = ("images_per_user", "sources.data", "sources.held_out", "sources.partition", "sources.sites")
+_SCHEMA = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"
+
+
+def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationListener) -> PreparedRun:
+    """Return the run of a request whose sites are final. The first model of own code is written into ``folder``.
+
+    Raises:
+        FedbusError: the settings cannot work at sites, or the schema, the code or the model cannot be used.
+    """
+    for path in sorted(dict(flat(request.settings)).keys() & _OF_SERVER_DATA):
+        raise WrongUsageError(
+            f"a run at sites cannot have `{all_settings()[path].key}`: each site trains on all its own examples",
+            hint="leave it out; a site names its data in fedbus site join",
+        )
+    settings = tables_merged({"training": {"select": "all"}}, request.settings)
+    if code := _code_of(request):
+        settings = tables_merged({"training": {"epochs": 1}}, settings) | {"code_digest": code_digest(code)}
+    functions = code_functions(code) if code else frozenset()
+    if has_own_model := bool(code and ("initial" in functions or request.source("initial"))):
+        settings = tables_merged({"training": {"learning_rate": LEARNING_RATE}}, settings) | {"kind": OWN_CODE}
+    # Find wrong settings before the slow work.
+    run = resolve_choices(settings, request.folder, request.origin)
+    config, spec, like = run.config, SourcesSpec.model_validate(settings.get("sources", {})), request.source("like")
+    _check_sources(spec, functions, has_own_model=has_own_model)
+    fields = {"classes": ()} | (dataset_fields(like) if like else {})
+    python = request.source("python") if spec.python and len(spec.python.parts) > 1 else spec.python
+    if code and has_own_model:
+        if config.has_stop_rule and "evaluate" not in functions:
+            raise SettingsConflictError(f"stopping early needs scores, and {code} has no function evaluate")
+        initial = request.source("initial")
+        manifest = write_initial(code, folder, initial=initial, python=python, seed=config.seed, params=config.params)
+        sources = SiteSources(folder, manifest, fields, code, python)
+    else:
+        assert like is not None
+        model = str(path) if (path := request.source("model")) and path.exists() else spec.model
+        folder = artifacts_for(
+            like, model, spec.artifacts and artifacts_folder(spec.artifacts, request.folder), listener
+        )
+        run = resolve_choices(settings | {"sources": {"artifacts": folder}}, where=request.origin)
+        sources = SiteSources(folder, load_manifest(folder), fields, code, python)
+    size, limit = encoded_size(config.encoding, sources.manifest.trainable_count), GatewaySettings().max_upload_bytes
+    if size > limit:
+        raise SettingsConflictError(
+            f"an update of this model has {size:,} bytes, and the gateway accepts at most {limit:,}",
+            hint="train fewer parameters, or raise FEDBUS_GATEWAY_MAX_UPLOAD_BYTES for the gateway and this command",
+        )
+    return replace(run, sources=sources)
+
+
+def _code_of(request: RunRequest) -> str | None:
+    if request.source("code") is None:
+        return None
+    code = str(request.settings["sources"]["code"])
+    return _FLOWER * code.startswith(_FLOWER) + str(request.folder / code.removeprefix(_FLOWER))
+
+
+def _check_sources(spec: SourcesSpec, functions: frozenset[str], *, has_own_model: bool) -> None:
+    if not spec.code and (spec.initial or spec.python):
+        raise WrongUsageError("`sources.initial` and `sources.python` are for own code", hint="add `sources.code`")
+    if not (spec.code or spec.like):
+        raise WrongUsageError("a run at sites needs a schema of their data, or `sources.code`", hint=_SCHEMA)
+    if has_own_model + bool(spec.model) + bool(spec.artifacts) > 1:
+        raise WrongUsageError(
+            "the run has two first models", hint="keep one: that of the code, `sources.model` or `sources.artifacts`"
+        )
+    if not has_own_model and ("load" in functions or not spec.like):
+        raise WrongUsageError(
+            f"{spec.code} has no function initial, which returns the first model",
+            hint="add it, or pass `sources.initial=FILE`" + ("" if "load" in functions else " or `sources.like`"),
+        )
+    if not spec.like and "load" not in functions:
+        raise WrongUsageError(f"{spec.code} has no function load, so sites need a schema of their data", hint=_SCHEMA)
+    if spec.like and "load" in functions:
+        raise WrongUsageError(f"{spec.code} reads the data itself, and needs no schema", hint="omit `sources.like`")
