@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,6 +13,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
+from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.replay import Replay
 from fedbus.agents.tools.analysis.result_table import as_frame
@@ -22,13 +24,15 @@ from fedbus.agents.tools.simulation.custom_training import TrainUser
 from fedbus.agents.tools.simulation.devices import Fleet
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, run_to_end
 from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
+from fedbus.agents.tools.sites.rehearsal import rehearse
+from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.bus.recording import files
 from fedbus.bus.recording.lines import Include
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.recordings import Recording
 from fedbus.results import Event, Report, RunFailedError, public_event
-from fedbus.run_settings import Settings, prepared_run, warn_of
+from fedbus.run_settings import Settings, WrongArgumentError, prepared_run, warn_of
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -112,6 +116,7 @@ def simulate(
     name: str = "",
     data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
+    sites: Mapping[str, str | os.PathLike[str]] | None = None,
     workers: int | None = None,
     devices: str | Fleet | None = None,
     together: bool = False,
@@ -140,6 +145,8 @@ def simulate(
         name: Name of the run. By default it is derived from the current time.
         data: The users' data, as for ``Fedbus.start``. By default, the run trains on the sample data.
         model: The model to train, as for ``Fedbus.start``.
+        sites: The data of each site by its name, to rehearse a run at sites. Add ``like``, ``code`` or both, as for
+            ``Fedbus.start``. The sites take turns, and ``python`` is their interpreter too.
         workers: Largest number of worker processes. By default, there is one for each core.
         devices: The users' devices, which decide in virtual time which updates are late or lost: a name such as
             ``"phones"``, with settings as in ``"phones,slow=0.2"``, or a file. By default, no update is late or lost.
@@ -169,6 +176,14 @@ def simulate(
         assert watch is not None
         watch(public_event(stored))
 
+    def find_sites(request: RunRequest) -> RunRequest:
+        if sites is None:
+            return request
+        if not (isinstance(sites, Mapping) and sites):
+            raise WrongArgumentError("a simulation needs the data of each site", hint='sites={"lyon": "lyon.csv"}')
+        chosen = {"users": len(sites), **request.settings, "sites": sorted(sites)}
+        return replace(request, settings=chosen, knows_sites=True)
+
     options = SimulationOptions(
         workers=workers,
         devices=devices,
@@ -182,10 +197,14 @@ def simulate(
         watch=None if watch is None else show,
     )
     run = valid_token(name or new_run_name("simulation"))
-    with prepared_run(config, settings, data, model) as file:
+    with prepared_run(config, settings, data, model, find_sites) as file:
         notices = without_waiting(start_notices(file, is_simulated=True))
         warn_of(notice for notice in notices if not (own_data and isinstance(notice, DataNotice)))
-        simulated = simulate_run(run, file.config, file.sources, options)
+        if sites and isinstance(file.sources, SiteSources):
+            paths = {site: Path(path) for site, path in sites.items()}
+            simulated = rehearse(run, file.config, file.sources, paths, options)
+        else:
+            simulated = simulate_run(run, file.config, file.sources, options)
     simulation = Simulation(simulated, has_updates=updates)
     if simulated.finished.status == "failed":
         failure = RunFailedError(f"run {run} failed: {simulated.finished.reason}", hint="error.run has its events")

@@ -56,5 +56,5 @@ def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
             yield f"the sites' own code would ignore {key}", "apply it in the code, and pass its value with `params`"
     if config.strategy == FEDNOVA or (config.kind == OWN_CODE and config.strategy == Whitened.NAME):
         yield f"`strategy={config.strategy}` has to know how sites train, and own code hides it", "use another one"
-    if config.kind == OWN_CODE and config.criterion.needs_classes:
-        yield f"`best_by={config.best_by}` needs counts by class, and own code reports means", "use accuracy or loss"
+    if config.kind == OWN_CODE and config.criterion.class_name:
+        yield f"`best_by={config.best_by}` needs counts by class, and own code reports means", "omit the class"

@@ -7,15 +7,26 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from itertools import repeat
+from typing import Protocol
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
 from fedbus.agents.tools.simulation.devices import Fleet
 from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate
-from fedbus.agents.tools.simulation.workers import Elastic
 
 CLIENT = "simulation"
 """Name of the client in the events of a simulation without devices."""
+
+
+class Crew(Protocol):
+    """Trains the tasks of a simulated run."""
+
+    @property
+    def engine(self) -> str:
+        """Name of the software that trains, as events contain it."""
+
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Yield the updates of the tasks in their order."""
 
 
 @dataclass(frozen=True)
@@ -46,7 +57,7 @@ class InOrder:
         """Return the present time."""
         return datetime.now(UTC)
 
-    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Elastic) -> None:
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
         """Have the tasks trained."""
         self._coming = map(Arrival, tasks, crew.train(tasks, shared), repeat(shared.spec.base_model.sha256))
 
@@ -76,7 +87,7 @@ class VirtualTime:
         """Return the virtual time."""
         return self.start + timedelta(seconds=self._now_s)
 
-    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Elastic) -> None:
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
         """Train the tasks that devices finish, and note when their updates arrive."""
         begins = {}
         for task in tasks:

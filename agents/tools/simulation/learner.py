@@ -25,7 +25,7 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.privacy.client_uploads import RoundUploads, uploads_for
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import BATCH_VALUES, HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
@@ -174,7 +174,7 @@ class EngineLearner:
 
     @cached_property
     def _scorer(self) -> HeldOutScorer:
-        examples, labels = self._task_type.decode(find(self._data.contents, self._data.dataset.held_out))
+        examples, labels = self._task_type.decode(find(self._data.contents, on_server(self._data.dataset.held_out)))
         assert labels is not None, "the run's start has checked the labels"
         classes, target = self._manifest.model.classes, self._data.dataset.backdoor
         return HeldOutScorer(
@@ -195,7 +195,7 @@ class EngineLearner:
         return run_task(inputs, self._task_type, self._model, lambda progress: None, time.monotonic)
 
     def _examples(self, task: TaskAssigned) -> Tensor:
-        return self._task_type.decode(find(self._data.contents, task.shard)).examples
+        return self._task_type.decode(find(self._data.contents, on_server(task.shard))).examples
 
     def _inputs(self, task: TaskAssigned, shared: RoundInputs) -> TaskInputs:
         vectors = NO_VECTORS

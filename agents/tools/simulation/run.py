@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
-from typing import Literal, get_args
+from typing import Literal, Protocol, get_args
 
 import numpy as np
 
@@ -25,6 +25,7 @@ from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.update_checks import norm_problem
 from fedbus.agents.core.schemas.events import (
+    EvaluationFailed,
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
@@ -42,7 +43,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
 from fedbus.agents.runtime.driver import Driver, without_waiting
 from fedbus.agents.runtime.run_control.run_sources import user_name
-from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals
+from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals, Crew
 from fedbus.agents.tools.simulation.helpers import SimulatedHelpers
 from fedbus.agents.tools.simulation.learner import RoundInputs, Vector
 from fedbus.agents.tools.simulation.workers import Elastic
@@ -82,6 +83,20 @@ class Restart:
         return self.after == data.TYPE and self.round in (None, getattr(data, "round", None))
 
 
+class Evaluations(Protocol):
+    """Evaluates the models of a simulated run, in their order."""
+
+    @property
+    def are_waiting(self) -> bool:
+        """Whether ``next`` has an event."""
+
+    def begin(self, number: int, model: Ref) -> None:
+        """Begin to evaluate the model of a round."""
+
+    def next(self) -> Payload:
+        """Return the next event to publish, and wait for it."""
+
+
 class SimulatedRun(Driver):
     """A run that has been started and labelled in ``log``, and that ``finish`` carries out.
 
@@ -90,9 +105,9 @@ class SimulatedRun(Driver):
         objects: the run's objects.
         dataset: the run's dataset, which ``objects`` has too.
         arrivals: decides when updates arrive.
-        crew: trains the tasks and evaluates the models.
+        crew: trains the tasks.
         keeps_updates: whether ``objects`` keeps the updates, for a recording that can be replayed.
-        watch: called with each new event.
+        watch: called with each event.
         has_data: whether the dataset has the users' examples. Otherwise, see ``_populate``.
         restarts: agents that crash and start again, to test that they need no state but the events. They need
             ``keeps_updates``.
@@ -104,12 +119,13 @@ class SimulatedRun(Driver):
         objects: MemoryObjects,
         dataset: RunDataset,
         arrivals: Arrivals,
-        crew: Elastic,
+        crew: Crew,
+        evaluations: Evaluations,
         *,
         keeps_updates: bool,
         watch: Callable[[Stored], object] | None,
-        has_data: bool,
-        restarts: Sequence[Restart],
+        has_data: bool = True,
+        restarts: Sequence[Restart] = (),
     ) -> None:
         super().__init__(objects)
         self._log, self._objects, self._dataset, self._arrivals, self._crew = log, objects, dataset, arrivals, crew
@@ -130,12 +146,15 @@ class SimulatedRun(Driver):
         self._states = _KeptStates(objects, first, keeps_all=keeps_updates)
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
-        self._evaluations = _Evaluations(started, dataset.classes, objects, crew, keeps_models=keeps_updates)
+        self._evaluations = evaluations
         self._protection = protection_of(started.config)
         self._helpers = SimulatedHelpers(started, objects, has_masks=keeps_updates)
 
     def finish(self) -> RunFinished:
         """Carry out the run from its first round to its end."""
+        if self._watch is not None:
+            for stored in self._log:
+                self._watch(stored)
         self._evaluations.begin(0, self._started.base_model)
         for joined in self._helpers.joined():
             self._publish(joined)
@@ -342,8 +361,8 @@ class SimulatedRun(Driver):
         self._publish(data)
 
 
-class _Evaluations:
-    """The evaluations of one run, in the order of its models.
+class HeldOutEvaluations:
+    """The ``Evaluations`` of a run whose held-out examples are on the server.
 
     Args:
         classes: the names of the model's classes.
@@ -361,13 +380,10 @@ class _Evaluations:
         keeps_models: bool,
     ) -> None:
         self._started, self._classes, self._objects, self._crew = started, classes, objects, crew
-        self._keeps_models = keeps_models
+        self._models = KeptModels(started, objects, keeps_all=keeps_models)
         self._waiting = deque[tuple[int, Ref]]()
         """The models whose evaluation has begun, with their rounds."""
         self._base: ModelScores | None = None
-        self._contenders: Contenders = ()
-        self._models: dict[int, Ref] = {}
-        """The models that ``objects`` has, by round."""
 
     @property
     def are_waiting(self) -> bool:
@@ -379,7 +395,7 @@ class _Evaluations:
         if number == 0 or model.sha256 != self._started.base_model.sha256:
             self._crew.evaluate(np.frombuffer(self._objects.read(model), "<f4"))
         self._waiting.append((number, model))
-        self._models[number] = model
+        self._models.add(number, model)
 
     def next(self) -> ModelEvaluated:
         """Return the event with the scores of the oldest model without any, and wait for them."""
@@ -400,15 +416,31 @@ class _Evaluations:
             best_by=self._started.config.best_by,
             classes=self._classes,
         )
-        self._contenders = contenders_with(evaluated, self._contenders)
-        if not self._keeps_models:
-            # The running statistics of a stale update need the model that it was trained from.
-            spec = self._started.config.asynchronous
-            self._drop_models(before=number - (spec.max_staleness if spec and self._started.batch_norms else 0))
+        self._models.fold(evaluated)
         return evaluated
 
-    def _drop_models(self, *, before: int) -> None:
-        """Drop the models of earlier rounds, except for the base model and the best."""
+
+class KeptModels:
+    """Drops the models of earlier rounds from ``objects``, except for the base model and the best."""
+
+    def __init__(self, started: RunStarted, objects: MemoryObjects, *, keeps_all: bool) -> None:
+        self._started, self._objects, self._keeps_all = started, objects, keeps_all
+        self._contenders: Contenders = ()
+        self._models: dict[int, Ref] = {}
+
+    def add(self, number: int, model: Ref) -> None:
+        """Note the model of a round."""
+        self._models[number] = model
+
+    def fold(self, result: ModelEvaluated | EvaluationFailed) -> None:
+        """Drop the models that are not needed after this evaluation."""
+        if self._keeps_all:
+            return
+        if isinstance(result, ModelEvaluated):
+            self._contenders = contenders_with(result, self._contenders)
+        # The running statistics of a stale update need the model that it was trained from.
+        spec = self._started.config.asynchronous
+        before = result.round - (spec.max_staleness if spec and self._started.batch_norms else 0)
         kept = {0, best.round if (best := best_round(self._contenders)) else 0}
         dropped = [self._models.pop(number) for number in list(self._models) if number < before and number not in kept]
         needed = {model.sha256 for model in self._models.values()}
@@ -474,5 +506,5 @@ def _populate(state: RunState, dataset: RunDataset) -> None:
     labels = (0,) * config.images_per_user
     only = dataset.users[0]
     state.labelled = _EqualUsers(
-        ImagesLabelled(run=state.run, user=only.user, shard=only.shard, labels=labels, provider="truth")
+        ImagesLabelled(run=state.run, user=only.user, shard=only.examples, labels=labels, provider="truth")
     )

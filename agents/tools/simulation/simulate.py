@@ -33,7 +33,7 @@ from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
 from fedbus.agents.tools.simulation.engine_choice import torch_device
 from fedbus.agents.tools.simulation.learner import EngineLearner, ManyUsersLearner, RunData
-from fedbus.agents.tools.simulation.run import Restart, SimulatedRun
+from fedbus.agents.tools.simulation.run import HeldOutEvaluations, Restart, SimulatedRun
 from fedbus.agents.tools.simulation.time_shares import TimeShares
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
@@ -159,9 +159,6 @@ def simulate(
         started = run_to_end(begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated))
     else:
         started = run_to_end(start_and_label(bus, run, config, sources, simulated))
-    if options.watch:
-        for stored in log:
-            options.watch(stored)
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     manifest = ArtifactManifest.model_validate_json(objects.read(started.artifacts))
     data = RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled)
@@ -184,6 +181,7 @@ def simulate(
             dataset,
             arrivals,
             crew,
+            HeldOutEvaluations(started, dataset.classes, objects, crew, keeps_models=options.keeps_updates),
             keeps_updates=options.keeps_updates,
             watch=options.watch,
             has_data=has_data,
