@@ -528,6 +528,7 @@ class RunConfig(Frozen):
         "Train at these invited sites, which keep their data: all, or names with commas between them.",
         max_length=MAX_SITES,
         metavar="NAMES",
+        is_main=True,
         group="Sites",
         why_no_form=_NEEDS_FILES,
     )

@@ -71,7 +71,11 @@ class SourcesSpec(Frozen):
         first_screen=3,
     )
     sites: tuple[Path, ...] = setting(
-        (), "Add the users of these edge sites.", option="--site", metavar="SITE.json", why_no_form=_NO_PATHS
+        (),
+        "Add the users of these edge sites. For invited sites, use --sites.",
+        option="--site",
+        metavar="SITE.json",
+        why_no_form=_NO_PATHS,
     )
     like: Path | None = _site_source("Schema of the sites' data, which fedbus site schema writes.")
     code: Path | None = _site_source("The sites' own code: a Python file, or flower:FOLDER. Each site has a copy.")

@@ -37,6 +37,7 @@ from fedbus.bus.schemas.values import SiteName
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import partition
 
+REPLACED = "fedbus site join replaces edge sites: it needs no broker and sends no labels. See docs/guides/sites.md."
 log = logging.getLogger(__name__)
 
 
@@ -64,6 +65,7 @@ def prepare(
     seed: Annotated[int, option_of("seed", help="Random seed. The same seed gives the same result.")] = 0,
 ) -> None:
     """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
+    print_notice(REPLACED)
     loaded = load_dataset(dataset)
     owned = partition(loaded, users, examples, scheme, seed=seed)
     site = make_site(name, loaded, owned, out)
@@ -98,6 +100,7 @@ def up(
     configure("site")
     # The site's labeller publishes the labels of an open run as soon as it has joined.
     print_notice(SEEN_BY_SITES)
+    print_notice(REPLACED)
     store = folder / DEFAULT_STORE
     system = running_site(
         folder,

@@ -90,6 +90,7 @@ OVERVIEW = {
     "Terms": {
         "user": "one participant's dataset, which FL papers usually call a client",
         "client": "a process or browser tab that trains for users",
+        "site": "an organisation that keeps its data, and trains as one user",
         "run": "trains one model in rounds, with one task per selected user",
     },
     "Options": {"--version": "Print the version.", "--install-completion": "Install completion for the current shell."},

@@ -50,7 +50,7 @@ round_app = typer.Typer(no_args_is_help=True, help="Start rounds of a run.")
     has_sites=True,
     users={
         "limits": {"ge": 0, "le": MAX_USERS},
-        "help": "Number of simulated users, in addition to those of edge sites.",
+        "help": "Number of simulated users. Those of edge sites come in addition.",
     },
 )
 def run_start(

@@ -116,7 +116,8 @@ def up(
             metavar="PORT",
             min=1,
             max=65_535,
-            help="Accept connections from the brokers of edge sites on this port of --host.",
+            help="Accept connections from the brokers of edge sites on this port of --host. Invited sites need none.",
+            rich_help_panel="Edge sites, which fedbus site join replaces",
         ),
     ] = None,
     aggregators: Annotated[

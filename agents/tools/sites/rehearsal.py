@@ -67,7 +67,9 @@ def rehearse(
             bus.log, objects, dataset, arrivals, sites, sites, keeps_updates=options.keeps_updates, watch=options.watch
         ).finish()
         cpu = time.process_time() - cpu
-        return SimulatedBus(started, finished, bus, TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(0, cpu, cpu)]))
+        return SimulatedBus(
+            started, finished, bus, TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(0, cpu, cpu)])
+        )
 
 
 class _Sites:
@@ -127,5 +129,5 @@ def _naming(site: str) -> Iterator[None]:
     try:
         yield
     except FedbusError as error:
-        error.message = f"{site}: {error.message}"
+        error.args = (f"{site}: {error.message}",)
         raise
