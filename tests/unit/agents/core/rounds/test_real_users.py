@@ -13,7 +13,7 @@ from fedbus.bus.memory.log import EventLog
 from tests.builders import config
 
 NOW, REF, SITES = datetime(2026, 1, 1, tzinfo=UTC), reference_to("0" * 64, 4, "x"), ("bern", "lyon", "oslo")
-CONFIG = config(users=3, sites=SITES, quorum={"fraction": 0.6}, stop_after=2)
+CONFIG = config(users=3, fraction=0.6).model_copy(update={"sites": SITES, "stop_after": 2})
 STARTED = RunStarted(
     run="a", config=CONFIG, config_digest=REF.sha256, dataset=REF, artifacts=REF, base_model=REF, users=3
 )
