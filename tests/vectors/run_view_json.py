@@ -88,7 +88,8 @@ def round_json(view: RoundView, *, tasks: bool = True) -> Json:
         "quorum": view.quorum,
         "base_model": plan.base_model.sha256 if plan else None,
         "learning_rate": plan.learning_rate if plan else None,
-        "counts": {state: view.counts[state] for state in get_args(TaskState)},
+        "counts": {state: view.counts[state] for state in get_args(TaskState) if state != "excused"}
+        | {"rejected": view.counts["rejected"] + view.counts["excused"]},
         "submitted": view.submitted,
         "refused": view.refused,
         "rejections": view.rejections,
@@ -131,6 +132,8 @@ def _task(task: TaskView) -> Json:
         "train_s": task.train_s,
         "norm": task.norm,
         "staleness": task.staleness,
+        # The dashboard has a code for this state.
+        **({"state": "rejected", "code": "excused"} if task.state == "excused" else {}),
     }
 
 

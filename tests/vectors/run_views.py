@@ -12,13 +12,17 @@ from fedbus.agents.core.schemas.events import (
     ForkedFrom,
     HelperJoined,
     MasksSummed,
+    ModelEvaluated,
     RoundFailed,
     RoundStarted,
     RunFinished,
     SealsChecked,
     Simulated,
+    UserEvaluated,
+    UserJoined,
 )
 from fedbus.agents.core.schemas.protection import ProtectionSpec, RoundPrivacy, RoundProtection, SignedStatement
+from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS
 from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.views.run import RunView
@@ -481,6 +485,38 @@ def promises() -> dict[str, Case]:
     return cases
 
 
+def at_sites() -> Case:
+    """Excuse a site in round 2 of 3, whose loss is the lowest but not comparable."""
+    case, sites = Case(RunView(RUN)), ("bern", "lyon", "oslo")
+    case.add(run_started(config(rounds=3, users=3).model_copy(update={"sites": sites, "kind": "code"})))
+    for site in sites:
+        case.add(UserJoined(run=RUN, user=site, examples=100, held_out=20))
+    for number, loss in enumerate((2.0, 1.0, 0.5, 1.5)):
+        present, score = sites[1:] if number == 2 else sites, Score(loss=loss)
+        model: dict[str, Any] = {"run": RUN, "round": number, "model": ANY_REF.sha256}
+        if number:
+            case.add(RoundStarted(run=RUN, round=number))
+            case.add(planned(3, 2, round=number))
+            for site in sites:
+                case.add(assigned(site, round=number).model_copy(update={"shard": None, "labels": ()}))
+            for site in present:
+                case.add(update(site, site, round=number))
+            if present != sites:
+                case.add(rejection("bern", EXCUSED, "refused", round=number, reason=PROBLEMS["away"]))
+            case.add(closed(case.view.sequence, round=number, accepted=len(present)))
+            case.add(published(number))
+        for site in sites:
+            scores = {"examples": 20, "score": score, "alone": Score(loss=loss + 0.25) if number else None}
+            case.add(UserEvaluated(**model, user=site, **(scores if site in present else {"problem": "away"})))
+        case.add(
+            ModelEvaluated(
+                **model, images=20 * len(present), base=Score(loss=2), updated=score, best_by="loss", users=present
+            )
+        )
+        case.look()
+    return case
+
+
 def view_cases() -> list[dict[str, Any]]:
     """Return all cases."""
     cases = [whole_run(), twice(), rejections(), between(), ahead(), failed(), out_of_range(), recorded()]
@@ -490,4 +526,8 @@ def view_cases() -> list[dict[str, Any]]:
     cases += [broken(model_first=False), broken(model_first=True), outlier()]
     cases += [asynchronous(0, buffer=2), asynchronous(1, period_s=4, max_staleness=1), asynchronous(2, buffer=1)]
     cases += [case.json(f"a protected run: {name}") for name, case in {"rounds": protected(), **promises()}.items()]
-    return [*cases, *(storm(seed, 100).json(f"a storm, {seed}") for seed in range(4))]
+    return [
+        *cases,
+        *(storm(seed, 100).json(f"a storm, {seed}") for seed in range(4)),
+        at_sites().json("a run at sites"),
+    ]
