@@ -272,7 +272,8 @@ class TaskAssigned(UserPayload):
     TYPE = "task.assigned"
     PUBLISHERS = (DISPATCHER,)
     shard: Annotated[Ref | None, BULK] = Field(
-        description="safetensors object with the user's examples; null for a real user, whose task has no labels either"
+        default=None,
+        description="safetensors object with the user's examples; null for a real user, whose task has no labels either",
     )
     labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER)] = Field(
         description="class index of each example, in the order of the object; null for an example to leave out"
