@@ -166,7 +166,7 @@ def _labels(labels: LabelsView | None) -> Json | None:
 
 
 def _score(score: Score | None) -> Json | None:
-    return score.model_dump() if score else None
+    return score.model_dump(exclude_none=True) if score else None
 
 
 def _time(at: datetime | None) -> str | None:

@@ -83,7 +83,7 @@ export function runJson(view: RunView): object {
     independent_result: latest && isIndependent(view, latest) ? scoreJson(resultOf(view, latest)) : null,
     cost: [...view.cost.rounds.values(), view.cost.total].map(costJson),
     own_accuracy: [...ownAccuracyByRound(view)].map(([round, accuracy]) => ({ round, accuracy })),
-    waiting: view.users - view.labelled.size,
+    waiting: view.has.labels ? view.users - view.labelled.size : 0,
     labelled: [...view.labelled],
     clients: [...view.clients.values()].map((client) => ({
       ...client,
