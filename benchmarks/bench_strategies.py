@@ -1,8 +1,8 @@
 """Compare the time and memory of each aggregation strategy with those of the same rule in Flower.
 
 Each measurement has its own process. It begins with the encoded updates of a round and ends with the new model. The
-time to generate the updates is left out. fedbus adds updates as they arrive, and writes them to a temporary file if the
-strategy needs all of them. Flower has a separate environment.
+updates are generated beforehand. Only one of them counts for the memory of fedbus. It adds updates as they arrive, and
+writes them to a temporary file if the strategy needs all of them. Flower has a separate environment.
 """
 
 from __future__ import annotations
@@ -49,22 +49,23 @@ MAX_S = 900.0
 
 def measure(strategy: str, parameters: int, updates: int) -> dict[str, float]:
     """Make the model of one round in this process. Return the seconds, the CPU time and the memory."""
-    rule, before = create_strategy(strategy, RULES[strategy][0]), resident_mb()
-    accumulator, wall, cpu = rule.new_accumulator(parameters), 0.0, 0.0
+    rule = create_strategy(strategy, RULES[strategy][0])
+    encoded = [
+        np.random.default_rng(seed).normal(0, 0.01, parameters).astype("<f4").tobytes() for seed in range(updates)
+    ]
+    before = resident_mb() - len(encoded[0]) / 2**20
     after = {name: np.zeros(parameters, np.float32) for name in rule.VECTORS}
     step = Step(1, np.zeros(parameters, np.float32), None, np.zeros(parameters, np.float32), after, updates)
-    for seed in range(updates + 1):
-        data = np.random.default_rng(seed).normal(0, 0.01, parameters).astype("<f4") if seed < updates else None
-        began = time.perf_counter(), time.process_time()
-        if data is None:
-            rule.step(accumulator, step)
+    began = time.perf_counter(), time.process_time()
+    accumulator = rule.new_accumulator(parameters)
+    for user, data in enumerate(encoded):
+        parts = clipped_parts(data, "float32", parameters, largest=LARGEST_VALUE, check=False)
+        if needs_work(accumulator):
+            accumulator.add_trained(f"user-{user}", parts, 20, LocalWork(10, 0.05, 0.0))
         else:
-            parts = clipped_parts(data.tobytes(), "float32", parameters, largest=LARGEST_VALUE, check=False)
-            if needs_work(accumulator):
-                accumulator.add_trained(f"user-{seed}", parts, 20, LocalWork(10, 0.05, 0.0))
-            else:
-                accumulator.add(f"user-{seed}", parts, 20)
-        wall, cpu = wall + time.perf_counter() - began[0], cpu + time.process_time() - began[1]
+            accumulator.add(f"user-{user}", parts, 20)
+    rule.step(accumulator, step)
+    wall, cpu = time.perf_counter() - began[0], time.process_time() - began[1]
     return {"seconds": wall, "cpu_s": cpu, "memory_mb": peak_growth_mb(before)}
 
 

@@ -37,4 +37,4 @@ def environment() -> dict[str, str]:
     They let it import this repository's packages, and turn off the telemetry of Flower and Ray.
     """
     no_telemetry = {"FLWR_TELEMETRY_ENABLED": "0", "RAY_USAGE_STATS_ENABLED": "0", "FLWR_HOME": str(BUILD / "flwr")}
-    return {**os.environ, **no_telemetry, "PYTHONPATH": str(ROOT)}
+    return {**os.environ, **no_telemetry, "FLWR_DISABLE_UPDATE_CHECK": "1", "PYTHONPATH": str(ROOT)}

@@ -338,6 +338,19 @@ class _Parts(LazyParts):
                 return raw[4 * start : 4 * stop].view("<u4"), values[4 * start : 4 * stop].view("<f4")
 
 
+def measured_part(parts: Sequence[UpdatePart], index: int) -> tuple[UpdatePart, float]:
+    """Return a part and its largest absolute value. One search for it also serves the check of the round's limit.
+
+    Raises:
+        FedbusError: the part cannot be read, or has a NaN or an infinity.
+    """
+    if isinstance(parts, _Parts) and parts.factor is None and parts._largest is not None:
+        part = parts._decoded(index)
+        return part, check_magnitude(part[1], parts._largest)
+    part = parts[index]
+    return part, check_magnitude(part[1], math.inf)
+
+
 @np.errstate(all="ignore")
 def _sum_of_squares(values: NDArray[np.float32]) -> float:
     """Return the sum in float64, computed by one thread, so that the number of threads does not change its order."""

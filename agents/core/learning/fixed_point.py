@@ -12,6 +12,7 @@ model, weighted by each user's number of examples.
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
@@ -19,7 +20,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, UpdateShapeError
+from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, UpdateShapeError, measured_part
 from fedbus.agents.core.learning.limits import FRACTION_BITS, finite_largest
 from fedbus.bus.errors import FedbusError
 
@@ -27,7 +28,7 @@ MAX_WEIGHT = 2**29
 """Largest weight of an update: the product with a 24-bit float32 mantissa is then exact in float64."""
 _SUM_LIMIT = 2.0**63
 """The magnitude of a sum must stay below this, so that it fits into an int64."""
-_BLOCK = 1 << 18
+_BLOCK = 1 << 17
 """Values processed at a time: few enough for the CPU's cache, and enough that threads rarely wait for each other."""
 _ROWS_VALUES = 1 << 16
 """Values of several small updates that are processed at a time, within the cache of one core."""
@@ -64,7 +65,9 @@ class FixedPointSum:
         self.size = size
         self.weight = 0
         self.updates = 0
-        self._total = np.zeros(size, np.int64)
+        self._total = _aligned(1, size)[0].view(np.int64)
+        self._rounders: Counter[tuple[int, int]] = Counter()
+        """For the start and end of a block, how often ``_total`` still contains ``_ROUNDER_BITS`` there."""
         self._magnitude = 0.0
         self._scratch = _aligned(_THREADS, max(1, min(size, _BLOCK)))
 
@@ -95,7 +98,7 @@ class FixedPointSum:
         except Exception:
             for result in results:
                 for index in range(result.indices.start, result.end, result.indices.step):
-                    self._add_part(parts[index], weight, -1, self._scratch[0])
+                    self._add_part(*measured_part(parts, index), weight, -1, self._scratch[0])
             raise
         self._magnitude += magnitude
         self.weight += weight
@@ -130,8 +133,7 @@ class FixedPointSum:
             product *= factors[start : start + rows]
             product += _ROUNDER
             self._total += np.add.reduce(product.view(np.int64))
-        # Integers wrap around, so the bits of all the rounders can be subtracted at once.
-        self._total -= np.int64((len(weights) * _ROUNDER_BITS + 2**63) % 2**64 - 2**63)
+        self._rounders[0, self.size] += len(weights)
         self._magnitude = magnitude
         self.weight += sum(weights)
         self.updates += len(weights)
@@ -150,7 +152,8 @@ class FixedPointSum:
 
     @property
     def total(self) -> memoryview:
-        """The sum as little-endian int64 [size], for ``merge`` in another instance. Later updates change it."""
+        """The sum as little-endian int64 [size], for ``merge`` in another instance. Later updates spoil it."""
+        self._subtract_rounders()
         return self._total.astype("<i8", copy=False).data.cast("B")
 
     def merge(self, total: Buffer, weights: Sequence[int], largest: float) -> None:
@@ -188,14 +191,22 @@ class FixedPointSum:
         if parent.shape != (self.size,):
             raise UpdateShapeError(f"the base model has {parent.size} parameters and the updates {self.size}")
         model = np.empty(self.size, np.float32) if out is None else out
+        self._subtract_rounders()
         divisor = float(self.weight) * 2.0**FRACTION_BITS
         for start in range(0, self.size, _BLOCK):
             block = slice(start, start + _BLOCK)
             if self.weight == 0:
                 model[block] = parent[block]
             else:
-                model[block] = parent[block].astype(np.float64) + self._total[block] / divisor
+                mean = np.divide(self._total[block], divisor, out=self._scratch[0, : self.size - start])
+                model[block] = np.add(parent[block], mean, out=mean)
         return model
+
+    def _subtract_rounders(self) -> None:
+        """Make ``_total`` the true sum. Integers wrap around, so one subtraction serves any number of updates."""
+        while self._rounders:
+            (start, end), count = self._rounders.popitem()
+            self._total[start:end] -= np.int64((count * _ROUNDER_BITS + 2**63) % 2**64 - 2**63)
 
     def _magnitude_of(self, largest: float, weight: int) -> float:
         """Return an upper bound on what an update adds to any coordinate of the sum, in units of the sum's last bit."""
@@ -219,18 +230,19 @@ class FixedPointSum:
         largest, index, scratch = 0.0, indices.start, self._scratch[indices.start]
         try:
             for index in indices:
-                largest = max(largest, self._add_part(parts[index], weight, 1, scratch))
+                largest = max(largest, self._add_part(*measured_part(parts, index), weight, 1, scratch))
         except Exception as error:
             return _ThreadResult(indices, index, largest, error)
         return _ThreadResult(indices, indices.stop, largest, None)
 
-    def _add_part(self, part: UpdatePart, weight: int, sign: int, scratch: NDArray[np.float64]) -> float:
-        """Add a part, or subtract it if ``sign`` is -1, and return the largest magnitude of its values.
+    def _add_part(
+        self, part: UpdatePart, largest: float, weight: int, sign: int, scratch: NDArray[np.float64]
+    ) -> float:
+        """Add a part, or subtract it if ``sign`` is -1, and return ``largest``, the largest magnitude of its values.
 
         A part that could overflow the sum is neither added nor subtracted, because its update will be rejected.
         """
         where, values = part
-        largest = finite_largest(values)
         if self._magnitude + self._magnitude_of(largest, weight) < _SUM_LIMIT:
             self._accumulate(where, values, sign * weight, largest, scratch)
         return largest
@@ -252,7 +264,10 @@ class FixedPointSum:
             product *= factor
             if largest * abs(factor) < 2.0**51:
                 product += _ROUNDER
-                rounded -= _ROUNDER_BITS
+                if isinstance(where, slice):
+                    self._rounders[where.start + start, where.start + start + len(block)] += 1
+                else:
+                    rounded -= _ROUNDER_BITS
             else:
                 np.rint(product, out=product)
                 np.copyto(rounded, product, casting="unsafe")
@@ -281,7 +296,7 @@ def _in_threads(work: Callable[[range], _ThreadResult], parts: int) -> list[_Thr
 
 
 def _aligned(rows: int, columns: int) -> NDArray[np.float64]:
-    """Return an array that starts at a cache line. The CPU writes it faster than one with numpy's default alignment."""
-    memory = np.empty(8 * rows * columns + 64, np.uint8)
+    """Return zeros that start at a cache line. The CPU writes them faster than with numpy's default alignment."""
+    memory = np.zeros(8 * rows * columns + 64, np.uint8)
     start = -memory.ctypes.data % 64
     return memory[start : start + 8 * rows * columns].view(np.float64).reshape(rows, columns)

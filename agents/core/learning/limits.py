@@ -72,8 +72,8 @@ def value_bound(updates: int, weight: int) -> float:
     return min(LARGEST_VALUE, float(np.nextafter(np.float32(share), np.float32(0))))
 
 
-def check_magnitude(values: NDArray[np.float32], largest: float) -> None:
-    """Check that no value has a magnitude above ``largest``.
+def check_magnitude(values: NDArray[np.float32], largest: float) -> float:
+    """Check that no value has a magnitude above ``largest``, and return the largest absolute value.
 
     Raises:
         NonFiniteUpdateError: a value is NaN or infinite.
@@ -84,6 +84,7 @@ def check_magnitude(values: NDArray[np.float32], largest: float) -> None:
             f"a value of the update has the magnitude {magnitude:.6g}, the round takes up to {largest:.6g}: "
             "lower the learning rate"
         )
+    return magnitude
 
 
 def largest_magnitude(values: NDArray[np.float32]) -> float:

@@ -71,6 +71,17 @@ def test_the_mean_is_the_weighted_mean(updates) -> None:
     np.testing.assert_allclose(total(updates).applied_to(np.zeros(5, np.float32)), expected, rtol=1e-6, atol=1e-9)
 
 
+def test_reading_the_sum_between_dense_and_sparse_updates_changes_nothing() -> None:
+    total, expected = VectorSum(300_000), np.zeros(300_000, np.int64)
+    for weight in range(1, 5):
+        delta = np.random.default_rng(weight).normal(0, 1e-3, total.size).astype(np.float32)
+        total.add(delta, weight)
+        total.add_update([(np.arange(total.size, dtype=np.uint32), delta)], weight)
+        assert total.add_rows(delta[None], [weight], 1.0)
+        expected += 3 * np.rint(delta.astype(np.float64) * weight * 2**32).astype(np.int64)
+        assert np.array_equal(np.frombuffer(total.total, "<i8"), expected)
+
+
 def test_a_round_without_weight_leaves_the_parent() -> None:
     parent = np.array([1, 2, 3, 4, 5], np.float32)
     assert (total([(np.ones(5, np.float32), 0)]).applied_to(parent) == parent).all()
