@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import ForkedFrom
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.run_dataset import DataAtSitesError, RunDataset
-from fedbus.agents.core.schemas.setting_list import Settings, flat
+from fedbus.agents.core.schemas.setting_list import SITE_SOURCES, Settings, flat
 from fedbus.agents.core.views.best import ScoredRound, name_of
 from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.runtime.own_code.model import code_digest
@@ -111,7 +111,7 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -
         if changes.get("sites"):
             raise RunFileError(f"{started.run} has its examples on the server", hint="leave `sites` out")
         return changes
-    sources = dict(changes.pop("sources", {}))
+    sources = {**changes.pop("sources", {}), **{name: changes.pop(name) for name in SITE_SOURCES if name in changes}}
     if config.code_digest and "code" in sources:
         changes["code_digest"] = code_digest(str(sources.pop("code")))
     for key in [f"sources.{name}" for name in sources] + ["examples_per_user"] * ("images_per_user" in changes):

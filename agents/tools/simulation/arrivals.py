@@ -11,6 +11,7 @@ from typing import Protocol
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
+from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.tools.simulation.devices import Fleet
 from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate
 
@@ -109,7 +110,7 @@ class VirtualTime:
         return left_s * device.examples_per_s
 
     def _fetch_s(self, task: TaskAssigned, shared: RoundInputs) -> float:
-        size = shared.base.nbytes + task.shard.size + (task.state.size if task.state else 0)
+        size = shared.base.nbytes + on_server(task.shard).size + (task.state.size if task.state else 0)
         if shared.control is not None:
             size += shared.control.nbytes
         return size / self.fleet.device(task.user).download_bytes_s

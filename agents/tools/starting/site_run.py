@@ -31,13 +31,16 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
     Raises:
         FedbusError: the settings cannot work at sites, or the schema, the code or the model cannot be used.
     """
-    for path in sorted(dict(flat(request.settings)).keys() & _OF_SERVER_DATA):
+    given = dict(flat(request.settings))
+    for path in sorted(given.keys() & _OF_SERVER_DATA):
         raise WrongUsageError(
             f"a run at sites cannot have `{all_settings()[path].key}`: each site trains on all its own examples",
             hint="leave it out; a site names its data in fedbus site join",
         )
     settings = tables_merged({"training": {"select": "all"}}, request.settings)
     if code := _code_of(request):
+        if code.startswith(_FLOWER) and (rates := [it for it in given if it.startswith("training.learning_rate")]):
+            raise WrongUsageError(f"a Flower app would ignore `{rates[0]}`", hint="set its config with `params`")
         settings = tables_merged({"training": {"epochs": 1}}, settings) | {"code_digest": code_digest(code)}
     functions = code_functions(code) if code else frozenset()
     if has_own_model := bool(code and ("initial" in functions or request.source("initial"))):
@@ -46,6 +49,8 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
     run = resolve_choices(settings, request.folder, request.origin)
     config, spec, like = run.config, SourcesSpec.model_validate(settings.get("sources", {})), request.source("like")
     _check_sources(spec, functions, has_own_model=has_own_model)
+    if config.criterion.class_name and "evaluate" in functions:
+        raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
     fields = {"classes": ()} | (dataset_fields(like) if like else {})
     python = request.source("python") if spec.python and len(spec.python.parts) > 1 else spec.python
     if code and has_own_model:
@@ -56,7 +61,7 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
         sources = SiteSources(folder, manifest, fields, code, python)
     else:
         assert like is not None
-        model = str(path) if (path := request.source("model")) and path.exists() else spec.model
+        model = str(local) if (local := request.source("model")) and local.exists() else spec.model
         folder = artifacts_for(
             like, model, spec.artifacts and artifacts_folder(spec.artifacts, request.folder), listener
         )

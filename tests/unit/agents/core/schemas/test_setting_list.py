@@ -59,7 +59,7 @@ def paths_in(schema: type[BaseModel]) -> Iterator[str]:
 
 
 def test_each_field_of_a_run_is_listed_with_a_help_text() -> None:
-    assert {path for path in all_settings() if not path.startswith("sources")} == set(paths_in(RunConfig))
+    assert {path for path in all_settings() if not path.startswith(("sources", "masked"))} == set(paths_in(RunConfig))
     assert all(each.help for each in all_settings().values())
     assert not any(each.default is True for each in SETTINGS if each.option), "an option can only turn a flag on"
     assert str(HEAD_EPOCHS) in all_settings()["training.epochs"].default_text
@@ -81,6 +81,7 @@ def test_each_setting_has_an_option_or_a_reason(words: str, lacks: str) -> None:
         command = command.get_command(None, word)
     options = [name for option in command.params for name in option.opts]
     assert len(options) == len(set(options))
+    lacks += " --sites --like --code --initial --python --param --skip-alone --masked" * (words != "run start")
     assert {each.option for each in SETTINGS if not each.why_no_option} - set(options) == set(lacks.split())
 
 
@@ -94,7 +95,8 @@ def test_each_setting_has_a_form_field_or_a_reason() -> None:
 
 
 def test_each_setting_has_a_key_in_run_files() -> None:
-    for each in SETTINGS:
+    assert config_names({"masked": True})["protection"]["noise"] == 0
+    for each in (it for it in SETTINGS if it.key != "masked"):
         assert dict(flat(config_names(nested({each.key: 1})))) == {each.path: 1}
 
 

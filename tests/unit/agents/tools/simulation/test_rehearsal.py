@@ -55,9 +55,8 @@ def test_a_low_quorum_drops_no_site_and_the_run_stops_at_its_target():
 
 
 @pytest.mark.large
-@pytest.mark.parametrize("strategy", ["fedavg", "scaffold"])
-def test_a_schema_alone_gives_a_model_that_learns(schema, strategy):
-    run = rehearse(code=None, like=schema, strategy=strategy, rounds=3)
+def test_a_schema_alone_gives_a_model_that_learns(schema):
+    run = rehearse(code=None, like=schema, rounds=3)
     assert run.report().final.accuracy > 0.75
     assert all(it.alone for it in events(run, UserEvaluated) if it.round)
 
@@ -66,6 +65,13 @@ def test_code_without_load_gets_a_schema_a_first_model_and_params(schema):
     np.savez("first.npz", weights=np.ones(2, "float32"))
     run = rehearse(code="step.py", like=schema, initial="first.npz", params={"step": 2})
     assert events(run, ModelPublished)[-1].model.sha256 == hashlib.sha256(np.full(2, 5, "<f4")).hexdigest()
+
+
+def test_control_variates_reach_the_next_round():
+    step = "return parameters + (task.state is not None) + (task.control is not None), np.ones(3, 'float32')"
+    Path("study.py").write_text(f"{STUDY}\ndef train(parameters, task):\n    {step}\n")
+    last = events(rehearse(strategy="scaffold"), ModelPublished)[-1]
+    assert last.model.sha256 == hashlib.sha256(np.full(3, 2, "<f4")).hexdigest()
 
 
 def test_the_error_of_a_site_is_shown_in_full():
@@ -89,6 +95,7 @@ def test_the_error_of_a_site_is_shown_in_full():
         ({"examples_per_user": 20}, "all its own examples"),
         ({"data": "lyon.csv"}, "all its own examples"),
         ({"training": {"momentum": 0.9}}, "would ignore `training.momentum`"),
+        ({"code": "flower:app", "training": {"learning_rate": 1}}, "Flower app would ignore"),
         ({"strategy": "fednova"}, "own code hides it"),
         ({"best_by": "recall:1"}, "own code reports means"),
         ({"code": None, "params": {"a": 1}}, "the run has none"),
