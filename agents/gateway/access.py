@@ -41,6 +41,8 @@ LOOKUPS_PER_S = 5.0
 wrong tokens cause little load."""
 LOOKUP_S = 2.0
 """Timeout in seconds of such a look-up, because the client waits for its answer."""
+MAX_SITE_STREAMS = 24
+"""Most downloads, event feeds and WebSockets of a site together. Each download buffers some megabytes."""
 _CHALLENGE = {"WWW-Authenticate": 'Bearer realm="fedbus"'}
 _STATUS = {"role": 403, "one_run": 403, "too_many_failures": 429, "too_many_feeds": 429}
 
@@ -186,6 +188,11 @@ def aborted_with_token(app: ASGIApp) -> ASGIApp:
 
     async def served(scope: Scope, receive: Receive, send: Send) -> None:
         grant: Grant = scope[GRANT]
+        if grant.site is not None and len(grant.on_end) >= MAX_SITE_STREAMS:
+            await PlainTextResponse("the site has too many downloads\n", 429, {"Retry-After": "1"})(
+                scope, receive, send
+            )
+            return
         with grant.notifying(lambda _: abort_connection(scope)):
             await app(scope, receive, send)
 

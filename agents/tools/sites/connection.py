@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
+import logging
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from http import HTTPStatus
@@ -16,12 +17,14 @@ from websockets.asyncio.client import ClientConnection
 
 from fedbus.agents.client.runner import Client, Work
 from fedbus.agents.client.trainer import Trainer
+from fedbus.agents.core.client_protocol.error_codes import REPLACED
 from fedbus.agents.core.client_protocol.messages import parse_whole
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.schemas.real_users import SiteRuns
 from fedbus.agents.helper.gateway import Gateway, HelperRefusedError
 from fedbus.agents.helper.service import Retries
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.interface import JSON_TYPE
 
 T = TypeVar("T")
@@ -77,7 +80,7 @@ class SiteClient(Client):
 
     def __init__(self, gateway: Address, name: str, trainer: Trainer, log: IO[str]) -> None:
         super().__init__(gateway, name, trainer)
-        self._log, self._reported = log, ""
+        self._log, self._reported, self._was_connected = log, "", False
 
     async def _use_connection(self, socket: ClientConnection) -> None:
         send = socket.send
@@ -91,7 +94,17 @@ class SiteClient(Client):
             await send(frame)
 
         vars(socket)["send"] = logged
-        await super()._use_connection(socket)
+        if self._was_connected:
+            logging.getLogger(__name__).info("the coordinator answers again")
+        self._was_connected = True
+        try:
+            await super()._use_connection(socket)
+        finally:
+            # Two processes of one site would take each other's tasks away for ever.
+            if socket.close_reason == REPLACED.reason:
+                raise WrongUsageError(
+                    f"another process has joined as {self._name}", hint="give each site its own token"
+                )
 
     def _report(self, work: Work, now: TaskProgress) -> None:
         """Report only that a task has begun. No deadline depends on a site's progress."""

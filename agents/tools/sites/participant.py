@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.learning.limits import largest_magnitude
+from fedbus.agents.core.learning.limits import largest_magnitude, value_bound
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.rounds.plan import learning_rate_of, round_spec
 from fedbus.agents.core.rounds.user_selection import derived_seed, round_since_origin
@@ -64,11 +64,17 @@ class Participant:
             time.monotonic(),
         )
         trained = self.learner.train(base, local)
-        if not np.isfinite(largest_magnitude(trained.delta)):
+        if not np.isfinite(largest := largest_magnitude(trained.delta)):
             raise SiteProblemError(
                 "not_finite",
                 f"the parameters have a NaN or an infinity after the training of round {task.round}",
                 hint="look for gaps or huge values in the data, or ask the coordinator for a lower learning rate",
+            )
+        if largest > (bound := value_bound(self._run.started.config.selected_users, MAX_WEIGHT)):
+            raise SiteProblemError(
+                "too_large",
+                f"round {task.round} has changed a parameter by {largest:.4g}, and the run takes up to {bound:.4g}",
+                hint="standardise the inputs, or lower the learning rate; leave counters out of the parameters",
             )
         examples = min(trained.examples, MAX_WEIGHT)
         metrics = UpdateMetrics(

@@ -1,0 +1,39 @@
+"""A site cannot fill the gateway's memory with requests that it never finishes."""
+
+import asyncio
+import contextlib
+
+from fedbus.agents.gateway import access
+from fedbus.agents.gateway.sites import MAX_POSTS
+from fedbus.bus.process.tasks import background
+from fedbus.bus.schemas.tokens import new_token
+from tests.broker.gateway.conftest import reading, serving
+from tests.builders import config
+
+
+async def test_open_downloads_and_messages_of_a_site_are_limited(bus, tmp_path, monkeypatch):
+    monkeypatch.setattr(access, "MAX_SITE_STREAMS", 2)
+    token, record = new_token("site", site="bern")
+    await bus.tokens.put(record)
+    settings = config(users=1).model_copy(update={"sites": ("bern",)})
+
+    async def endless():
+        yield b"{"
+        await asyncio.Event().wait()
+
+    async with (
+        serving(bus, tmp_path, settings, parameters=8_000_000) as gateway,
+        reading(gateway, token) as http,
+        contextlib.AsyncExitStack() as stack,
+    ):
+        path = f"/objects/{gateway.started.base_model.sha256}"
+        downloads = [await stack.enter_async_context(http.stream("GET", path)) for _ in range(3)]
+        assert [each.status_code for each in downloads] == [200, 200, 429]
+
+        async def is_refused():
+            post = http.post("/site/summary", content=endless(), headers={"Content-Type": "application/json"})
+            await stack.enter_async_context(background(post))
+            return (await http.post("/site/summary", json={})).status_code == 429
+
+        assert (await http.post("/site/summary", json={})).status_code == 201
+        assert any([await is_refused() for _ in range(5 * MAX_POSTS)])
