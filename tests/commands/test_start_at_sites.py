@@ -1,6 +1,7 @@
 """Start runs at sites in every way, and compare them with their rehearsal."""
 
 import asyncio
+import json
 import re
 from pathlib import Path
 
@@ -26,6 +27,7 @@ async def rehearsed(**settings):
     return results([event.data for event in (await asyncio.to_thread(fedbus.simulate, **settings)).events()])
 
 
+@pytest.mark.large
 async def test_all_ways_to_start_give_the_results_of_the_rehearsal(shell, monkeypatch):
     monkeypatch.chdir(shell.folder)
     federation = await Federation.of(shell, "oslo", "lyon", "bern")
@@ -44,7 +46,9 @@ async def test_all_ways_to_start_give_the_results_of_the_rehearsal(shell, monkey
     assert results(again := await federation.until("again")) == expected
     assert again[0].config_digest == first[0].config_digest
 
-    async with fedbus.connect(read_connection().env()["NATS_URL"]) as bus:
+    for name, value in read_connection().env("operator").items():
+        monkeypatch.setenv(name, value)
+    async with fedbus.connect() as bus:
         await bus.start(name="plain", sites="all", code="study.py", rounds=2, equal_weights=True)
     assert results(await federation.until("plain")) == expected
 
@@ -80,6 +84,9 @@ async def test_the_training_function_of_the_guide_gives_the_same_bits_live(shell
     for name, photos in folders.items():
         await federation.join(name, "--code", "study.py", "--data", photos)
     await shell.run("site", "schema", "-o", "schema.json")
+    schema = shell.folder / "schema.json"
+    # The model has its classes in another order than the alphabet.
+    schema.write_text(json.dumps(json.loads(schema.read_text()) | {"classes": sample.classes}))
     await federation.start(
         "own", "--code", "study.py", "--like", "schema.json", "--artifacts", "built", "--rounds", "2"
     )

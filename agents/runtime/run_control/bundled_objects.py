@@ -36,7 +36,7 @@ def examples_and_model(started: RunStarted, objects: Mapping[str, bytes]) -> dic
     manifest = ManifestFiles.model_validate_json(find(objects, started.artifacts))
     shards = (user.clean or user.shard for user in dataset.users)
     refs = [dataset.held_out, *shards, *filter(None, manifest.files.values())]
-    return bundled_objects(started, {ref.sha256 for ref in refs} - objects.keys())
+    return bundled_objects(started, {ref.sha256 for ref in refs if ref} - objects.keys())
 
 
 def bundled_objects(started: RunStarted, wanted: Collection[str]) -> dict[str, bytes]:
