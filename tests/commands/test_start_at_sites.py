@@ -61,7 +61,7 @@ async def test_all_ways_to_start_give_the_results_of_the_rehearsal(shell, monkey
         ("simulate --from plain", 1, "run start --from plain"),
         ("fork plain --at 1", 1, "run start --from plain"),
     ):
-        assert reason in " ".join((await shell.run(*command.split(), code=code)).replace("│", "").split())
+        assert reason in await shell.run(*command.split(), code=code)
     await federation.start("rest", "--from", "plain", "--sites", "oslo,lyon", "--quorum", "2")
     started, *_, finished = await federation.until("rest")
     assert (started.config.sites, started.config.quorum.fraction) == (("lyon", "oslo"), 1)

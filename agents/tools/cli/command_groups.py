@@ -102,7 +102,7 @@ class AliasCommand(TyperCommand):
         try:
             return super().invoke(ctx)
         except WrongUsageError as error:
-            raise typer.BadParameter(spelled(error.message), ctx) from None
+            raise typer.BadParameter(spelled("; ".join(filter(None, (error.message, error.hint)))), ctx) from None
         except FedbusError as error:
             error.args, error.hint = (spelled(error.message), *error.args[1:]), spelled(error.hint)
             raise
