@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from typing import Any, get_args
 
 from fedbus import events
-from fedbus.agents.core.client_protocol.absence import EXCUSED
 from fedbus.agents.core.client_protocol.error_codes import ERRORS, REPLACED
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
@@ -34,7 +33,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERI
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
-from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteState
+from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS, SiteState
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
@@ -308,6 +307,9 @@ UNUSED = {
 }
 """The fields that the page neither checks nor keeps, of the other classes. A new field is read unless it is here."""
 
+REQUIRED = ("Task.shard",)
+"""Fields that are optional only in Python. Only sites get tasks without examples."""
+
 _FIXED_POINT = "list(integer(-(2 ** 20), 2 ** 20), 1, 361)"
 _CLASSES = f"list(text(null, {MAX_CLASS_NAME}), 2)"
 _MATRIX = f"list(list(integer(0), 1, {MAX_CLASSES}), 1, {MAX_CLASSES})"
@@ -317,7 +319,6 @@ CHECKS = {
     **dict.fromkeys(("AttackSpec.kind", "ColumnSummary.type", "LabellingSpec.provider", "Progress.phase"), "text()"),
     **dict.fromkeys(("RoundClosed.reason", "RoundFailed.code", "UpdateRejected.code"), "text()"),
     **dict.fromkeys(("UserEvaluated.problem", "UserJoined.problem"), "text()"),
-    # Only sites get tasks without examples.
     "Task.shard": "Ref",
     # A client can report a negative class.
     **dict.fromkeys(("Photo.before", "Photo.after"), "real"),

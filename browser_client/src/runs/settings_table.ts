@@ -28,7 +28,9 @@ const keys = new Map<string, string>(Object.entries(SETTING_KEYS));
 export const keyOf = (path: string): string => keys.get(path) ?? path;
 
 /** Return what a setting with this value means, or an empty text for a row that users cannot set. */
-export function meaningOf(name: string, value: string): string {
+export function meaningOf(name: string, value: string, settings: Flat = new Map()): string {
+  if (name === 'quorum.deadline_s' && settings.has('sites'))
+    return 'Seconds of absence after which a round with its quorum excuses a site.';
   if (name === 'strategy' && value === 'scaffold') {
     return 'SCAFFOLD: clients correct their steps by how far they drift apart.';
   }
@@ -44,6 +46,10 @@ export interface RunStart {
   readonly base_model: Ref;
   readonly simulated?: Partial<Simulated> | null;
 }
+
+/** The settings without an effect in a run at sites, and those that their own code ignores. */
+const NOT_AT_SITES = /^(images_per_user|partition|labelling\..*|quorum\.(grace_s|extensions))$/;
+const NOT_IN_CODE = /^training\.(epochs|select|batch_size|augmentation.*)$/;
 
 /** Digits of a SHA-256 that are shown: enough to distinguish two objects. */
 const DIGEST_DIGITS = 12;
@@ -73,7 +79,9 @@ export function settingsOf(start: RunStart | null): Flat {
   }
   const labeller = all.get('labelling.provider');
   const isUsed = (name: string): boolean =>
-    labeller === undefined || (labellersOf.get(name)?.includes(labeller) ?? true);
+    !(all.has('sites') && NOT_AT_SITES.test(name)) &&
+    !(all.has('code_digest') && NOT_IN_CODE.test(name)) &&
+    (labeller === undefined || (labellersOf.get(name)?.includes(labeller) ?? true));
   // A config without a task type is for images, the only examples that are augmented.
   const isAugmented = !all.has('kind');
   return new Map(

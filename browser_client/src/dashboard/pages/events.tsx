@@ -281,7 +281,7 @@ export function summaryOf(entry: Entry): string {
     case 'fedbus.run.started':
       return `${event.data.users} users, ${event.data.config.rounds} rounds`;
     case 'fedbus.update.submitted':
-      return `${where} by ${event.data.client}`;
+      return event.data.client === user ? where : `${where} by ${event.data.client}`;
     case 'fedbus.user.joined':
       return `${where}: ${problemOf(event.data) || 'takes part'}`;
     case 'fedbus.user.evaluated':

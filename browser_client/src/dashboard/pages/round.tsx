@@ -16,7 +16,7 @@ import {
   type TaskView,
 } from '../../runs/round_view';
 import { measuresOwn, ownAccuracyByRound, roundsNeeded } from '../../runs/run_view';
-import { processedLabel } from '../../runs/settings_table';
+import { processedLabel, settingsOf } from '../../runs/settings_table';
 import { computationStart, explainRound, secondsBetween, secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
 import { ageOf, learningRateText, megabytes, quantity, stateOf, toSignificant } from '../format';
@@ -124,7 +124,9 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           <Card title="Updates">
             <Quorum run={run} round={round} />
             <UserGrid run={run} round={round} />
-            {round.learning_rate !== null && <p class="lead">{learningRateText(round.learning_rate)}</p>}
+            {round.learning_rate !== null && !settingsOf(runStartOf(run)).has('code_digest') && (
+              <p class="lead">{learningRateText(round.learning_rate)}</p>
+            )}
             {cost !== undefined && (
               <p class="lead" id="cost">
                 Cost: {megabytes(cost.bytes_up)} MB up, {megabytes(cost.bytes_down)} MB down, and{' '}

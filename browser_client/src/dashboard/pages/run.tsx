@@ -1,6 +1,6 @@
 /** One run: the quality of its model, the progress of the current round, and its clients. */
 import type { JSX } from 'preact';
-import { bestRound, scoredRounds } from '../../runs/best';
+import { areComparable, bestRound, scoredRounds } from '../../runs/best';
 import { isNamed, valueIn } from '../../runs/criterion';
 import { displayName } from '../../runs/details';
 import { about, duration, formatSeconds } from '../../runs/durations';
@@ -83,6 +83,9 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
           {view.real_users.size > 0 && <Sites run={run} />}
           {view.finished_at !== null && roundsDone(view) > 0 && <Downloads run={run} />}
           <Rounds view={view} />
+          {details !== null && isCompared && !areComparable(view, 0, scoredRounds(view).at(-1)!.round) && (
+            <p class="lead">Other sites measured the base model than the latest one, so the changes below are rough.</p>
+          )}
           {isCompared && details === null && isLoading && <ReservedCards />}
           <div class="columns">
             {details !== null && (isCompared || view.status === 'completed') && view.has.classes && (
@@ -192,7 +195,7 @@ function Subject({ run }: { run: OpenRun }): JSX.Element {
       : shortList(classes.map(displayName), 3));
   const noise = Number(settings.get('labelling.error_rate') ?? 0);
   const facts = {
-    Model: manifest?.name ?? (has.labels ? NONE : has.subject),
+    Model: manifest?.name ?? ((!has.labels && has.subject) || NONE),
     Data: `${thingsOf(kind)} ${has.labels ? `of ${quantity(users, 'users')}` : `that stay at ${quantity(users, 'sites')}`}${names ? ` (${names})` : ''}`,
     Labels: noise > 0 ? `${percent(noise)} wrong on purpose` : settings.get('labelling.model'),
     Strategy: settings.get('strategy'),
@@ -266,6 +269,12 @@ function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null })
       aside={<Link to={{ view: 'round', run: name, round: round.round }}>Round details</Link>}
     >
       <Quorum run={run} round={round} />
+      {!view.has.labels && view.finished_at === null && (
+        <p class="lead">
+          A round waits for every site. Once it has its quorum, it excuses those that have a problem, are revoked, or
+          stay away for too long.
+        </p>
+      )}
       <UserGrid run={run} round={round} />
     </Card>
   );
@@ -368,7 +377,7 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
     has.user_figures
       ? {
           text: 'Trained on',
-          title: `Examples that training processed${has.labels ? ', including augmented copies' : ''}`,
+          title: has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites',
         }
       : 'ε so far',
     { text: 'MB up', title: 'Megabytes that all users together sent' },

@@ -108,7 +108,8 @@ function Line(props: {
   // A stop rule or a spent privacy budget completes a run early.
   const isEarly = status === 'completed' && models < rounds;
   const by = best_by === (further || DEFAULT_CRITERION) ? '' : ` ${metricBy(best_by, kind).name}`;
-  const gain = accuracy === null || base === null || models === 0 ? null : accuracy - base;
+  // Other sites may have measured the base model.
+  const gain = line.is_at_sites || accuracy === null || base === null || models === 0 ? null : accuracy - base;
   return (
     <tr>
       <td class="wide">

@@ -9,7 +9,7 @@ import { Sources } from '../data/choose_data';
 export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
   const model = useModel();
-  const settings = [...settingsOf(runStartOf(run))];
+  const settings = settingsOf(runStartOf(run));
   return (
     <>
       <Heading title="Settings">
@@ -26,11 +26,11 @@ export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
         </p>
         <table class="settings">
           <tbody>
-            {settings.map(([path, value]) => (
+            {[...settings].map(([path, value]) => (
               <tr key={path}>
                 <th scope="row">
                   {keyOf(path)}
-                  {meaningOf(path, value) && <small>{meaningOf(path, value)}</small>}
+                  {meaningOf(path, value, settings) && <small>{meaningOf(path, value, settings)}</small>}
                 </th>
                 <td>{value}</td>
               </tr>

@@ -56,7 +56,9 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
               <ExternalText>{others.join(' ')}</ExternalText>
             </p>
           )}
-          <p class="lead">{BLANK_METRICS}</p>
+          <p class="lead">
+            {view.has.labels ? BLANK_METRICS : "The sites' scores, summaries and numbers of examples are not masked."}
+          </p>
         </div>
       </div>
     </Card>

@@ -76,7 +76,7 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
       <p class="lead">
         {has('score') && `${capital(metricBy(criterion, view.kind).name)} on each site's own held-out examples. `}
         {has('alone') &&
-          `“Together” is the run's model. It is compared with the ${isNamed(criterion) ? 'latest' : 'best'} round of a model that the site trains alone.`}
+          `“Together” is the run's model. The small number compares it with the ${isNamed(criterion) ? 'latest' : 'best'} round that the site has trained alone${isNamed(criterion) ? '' : ', which favours training alone'}.`}
       </p>
       <ul class="plain sites">
         {shown.map((site) => (

@@ -41,6 +41,7 @@ export const PROBLEMS = {
   code_timeout: 'its code exceeded the time limit',
   wrong_shape: 'its code returned a result of the wrong form',
   not_finite: 'its result has a NaN or an infinity',
+  too_large: 'its update has values that are too large',
   unprotected: 'it demands more protection than the run has',
   other_run: 'it takes part only in another run',
   failed: 'it has an error, which only its own log shows',
