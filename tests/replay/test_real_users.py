@@ -134,6 +134,7 @@ def test_an_absent_site_is_named_and_its_round_does_not_compete() -> None:
     } <= set(lines)
     assert not [line for line in lines if line and any(word in line for word in ("reject", "label", "client"))]
     report = build_report(view, None)
+    assert [(row.updates_missing, row.updates_rejected) for row in report.rounds] == [(0, 0), (1, 0), (0, 0)]
     assert report.real_users[0].excused == {2: "it is not connected"}
     assert results_in_words(report) == [
         "best: round 1, loss 1.000 on held-out examples; only rounds that the same sites have scored compete"

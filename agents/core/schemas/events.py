@@ -273,7 +273,7 @@ class TaskAssigned(UserPayload):
     PUBLISHERS = (DISPATCHER,)
     shard: Annotated[Ref | None, BULK] = Field(
         default=None,
-        description="safetensors object with the user's examples; null for a real user, whose task has no labels either",
+        description="safetensors object with the user's examples; null for a real user, whose task has no labels",
     )
     labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER)] = Field(
         description="class index of each example, in the order of the object; null for an example to leave out"

@@ -37,7 +37,7 @@ class RunContents(TaskTraits):
 
     @property
     def user_counts(self) -> bool:
-        """Whether the server learns how many examples each task has trained. A real user tells only its weight."""
+        """Whether the server learns how many examples each task has trained. A real user reports only its weight."""
         return self.labels and self.user_figures
 
     @property

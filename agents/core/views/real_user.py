@@ -16,7 +16,7 @@ class RealUserView:
 
     Attributes:
         joined: its latest answer to the run, which can have a problem.
-        examples, held_out: the numbers of its training and held-out examples, once it has told them.
+        examples, held_out: the numbers of its training and held-out examples, once it has reported them.
         evaluations: its answer to each round's model. The base model counts as round 0.
         excused: why a round went on without its update, by round.
     """

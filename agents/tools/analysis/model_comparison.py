@@ -20,8 +20,9 @@ from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
 from fedbus.agents.tools.analysis.report.build import Confusion
+from fedbus.artifacts.exported.code_model import USAGE
 from fedbus.artifacts.exported.inference import InferenceModel, inference_model
-from fedbus.artifacts.exported.pretrained import is_pretrained, read_pretrained
+from fedbus.artifacts.exported.pretrained import CARD, is_pretrained, read_pretrained
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 from fedbus.artifacts.weights import read_weights, whole_model_roles
@@ -132,6 +133,8 @@ def _open(path: Path, artifacts: Path) -> InferenceModel | Path:
         raise ComparisonError(
             f"there is no file or folder {path}", hint=f"export a run's model with fedbus model export RUN -o {path}"
         )
+    if (path / CARD).is_file() and USAGE.encode() in (path / CARD).read_bytes():
+        raise ComparisonError(f"only the sites' own code can run {path}", hint="fedbus report RUN shows its scores")
     return open_exported(path, artifacts) or (path if path.is_dir() else artifacts)
 
 

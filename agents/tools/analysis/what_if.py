@@ -247,12 +247,12 @@ class WhatIf:
 
     def __init__(self, recording: RecordingContent) -> None:
         started = recorded_start(recording.events)
+        self._dataset = RunDataset.model_validate_json(find_object(recording.objects, started.dataset))
+        on_server(self._dataset.held_out)
         if recording.include == "summary":
             raise ObjectMissingError("the recording has no updates", hint=RECORD_AGAIN_HINT)
         self.started = started
         self._events = recording.events
-        self._dataset = RunDataset.model_validate_json(find_object(recording.objects, started.dataset))
-        on_server(self._dataset.held_out)
         self._objects = {**recording.objects, **examples_and_model(started, recording.objects)}
         payloads = [stored.event.data for stored in recording.events]
         self._users = {data.user for data in payloads if isinstance(data, UpdateSubmitted)}

@@ -27,7 +27,7 @@ from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.request_body import Body, InvalidRequestError, read_body
 from fedbus.agents.runtime.machine import is_loopback, network_addresses
-from fedbus.agents.runtime.run_control.from_run import check_held_back
+from fedbus.agents.runtime.run_control.from_run import check_held_back, check_on_server
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_models, find_run
@@ -205,6 +205,7 @@ class RunControl:
         if not earlier_run:
             return None
         started = await find_run(self._driver.bus, earlier_run)
+        check_on_server(started)
         if chosen is None:
             return started
         if chosen not in MODELS:

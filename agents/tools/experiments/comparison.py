@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
@@ -111,6 +111,8 @@ class MethodComparison:
     def why_no_pairs(self) -> str:
         """The reason why ``pairs`` is empty."""
         if not replace(self, measure=FINAL).pairs:
+            if replace(self, measure=RunMeasure(criterion=Criterion("loss"))).pairs:
+                return "the sites' code reports no accuracy: compare the runs with --metric loss"
             return "no seed has finished with both methods, so there is nothing to compare"
         if self.measure == USERS:
             return "no user has a held-back example, so there is nothing to compare: use more examples per user"

@@ -36,6 +36,7 @@ from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.cost import COST_EVENTS, RunCost
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
+from fedbus.agents.tools.analysis.replay.outcome import first_start
 from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.tables import results_table
 from fedbus.agents.tools.analysis.users import measure_users
@@ -212,7 +213,9 @@ def read_scores(path: Path) -> RunScores:
         except (ValueError, KeyError, TypeError, FedbusError) as error:
             raise line_error(path, number, str(error)) from None
     if not {RunStarted, ModelEvaluated, RunFinished} <= {type(stored.event.data) for stored in events}:
-        raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint="simulate the run again")
+        is_real = (started := first_start(events)) and started.config.real_users
+        hint = "fedbus report shows why" if is_real else "simulate the run again"
+        raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint=hint)
     scores = replace(scores_of(events, details), recording=path)
     if measured := _read_users(path):
         by_user = tuple(sorted(measured)) if len(measured) <= MAX_USERS else ()

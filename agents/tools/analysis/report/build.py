@@ -390,7 +390,9 @@ def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> 
         mismatched_images=view.mismatched_images if view.has.user_predictions else None,
         trained_images=view.trained_images if view.has.user_counts else None,
         updates_accepted=accepted,
-        updates_missing=closed.missing if closed else max(0, view.users - accepted - view.refused),
+        updates_missing=closed.missing + view.counts["excused"]
+        if closed
+        else max(0, view.users - accepted - view.refused),
         updates_rejected=view.refused,
         left_out=tuple(f"{task.user} (client {task.client}): {task.reason}" for task in rejected[:10]),
         seconds=view.seconds,

@@ -54,7 +54,8 @@ def real_users_table(report: RunReport) -> TextTable:
         for user in report.real_users
     ]
     which = "best" if measure.is_criterion else "newest"
-    caption = f"{measure.name} on each site's held-out examples. Together: the model of round {newest}." * bool(newest)
+    caption = f"{measure.name} on each site's held-out examples." * any(it.base or it.round for it in report.real_users)
+    caption += f" Together: the model of round {newest}." * bool(newest)
     if any(user.alone for user in report.real_users):
         caption += f" Alone: a model that the site trains by itself, at its {which} round."
     return TextTable(caption, ("site", "examples", "held out", "base", "together", f"{which} alone"), rows)
