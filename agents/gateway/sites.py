@@ -15,7 +15,6 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.learning.score_sums import fits_classes
-from fedbus.agents.core.learning.scores import scored_classes
 from fedbus.agents.core.schemas.events import (
     MAX_JOINS,
     ModelPublished,
@@ -32,6 +31,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.helpers import error_response, when_changed
 from fedbus.agents.gateway.request_body import Handler, InvalidRequestError, read_body, read_bytes
 from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.agents.runtime.pooling import scored_classes
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.bus.schemas.payload import Payload

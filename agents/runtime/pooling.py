@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedbus.agents.core.learning.score_sums import PooledSums
-from fedbus.agents.core.learning.scores import details_of, evaluation_of, scored_classes
+from fedbus.agents.core.learning.scores import MAX_RANGES, details_of, evaluation_of
+from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, UserEvaluated
 from fedbus.agents.core.schemas.real_users import PROBLEMS, UserSums
 from fedbus.agents.core.schemas.results import Score
@@ -62,3 +63,8 @@ async def pooled_evaluation(
         best_by="loss" if uses_loss else config.best_by,
         users=users,
     )
+
+
+def scored_classes(kind: str, classes: Sequence[str]) -> int:
+    """Return the number of rows in the confusion matrix of a task type with these classes or levels."""
+    return min(MAX_RANGES, len(classes)) if traits_of(kind).quantity else len(classes)

@@ -19,7 +19,6 @@ from numpy.typing import NDArray
 from pydantic import BeforeValidator, Field, PlainSerializer
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures, aucs, measures_of
-from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.measures import MEASURES, Counts
@@ -125,11 +124,6 @@ def ranges_of(levels: tuple[str, ...]) -> tuple[str, ...]:
         if len(set(names)) == len(names):
             break
     return tuple(names)
-
-
-def scored_classes(kind: str, classes: Sequence[str]) -> int:
-    """Return the number of rows in the confusion matrix of a task type with these classes or levels."""
-    return min(MAX_RANGES, len(classes)) if traits_of(kind).quantity else len(classes)
 
 
 def range_indices(levels: Sequence[str]) -> NDArray[np.int64]:

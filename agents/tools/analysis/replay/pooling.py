@@ -6,7 +6,6 @@ import math
 from collections import defaultdict
 
 from fedbus.agents.core.learning.score_sums import fits_classes
-from fedbus.agents.core.learning.scores import scored_classes
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,
@@ -16,7 +15,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.real_users import UserSums
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.runtime.pooling import pooled_evaluation, score_of_sums
+from fedbus.agents.runtime.pooling import pooled_evaluation, score_of_sums, scored_classes
 from fedbus.agents.tools.analysis.replay.outcome import Replay
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import Objects
