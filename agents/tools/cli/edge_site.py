@@ -65,7 +65,6 @@ def prepare(
     seed: Annotated[int, option_of("seed", help="Random seed. The same seed gives the same result.")] = 0,
 ) -> None:
     """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
-    print_notice(REPLACED)
     loaded = load_dataset(dataset)
     owned = partition(loaded, users, examples, scheme, seed=seed)
     site = make_site(name, loaded, owned, out)

@@ -12,6 +12,7 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
@@ -75,7 +76,7 @@ def run_start(
         asyncio.run(_start_from(options, run, from_run, choice, start_round))
         return
     for site in options["site"] or ():
-        if not site.exists() and site.stem == str(site):
+        if site.stem == str(site) and not (site.is_file() or (site / SITE_FILE).exists()):
             raise typer.BadParameter(f"--site takes the file of an edge site; for invited sites, use --sites {site}")
     request = request_of(options, config_file)
     if is_raw(request.source("data")) or request.settings.get("sites"):
