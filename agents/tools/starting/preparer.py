@@ -265,6 +265,8 @@ def convert_counts(settings: Settings, users: int = DEFAULT_USERS) -> dict[str, 
     if sites := settings.get("sources", {}).get("sites"):
         users += sum(len(read_site(Path(site)).users) for site in sites)
         settings = {**settings, "users": users}
+    if not users and settings.get("sites"):
+        raise WrongUsageError("a run at sites cannot have `users`: each site is one user", hint="leave it out")
     if not users:
         raise WrongUsageError("`users=0` needs a `sources.sites`")
     if (quorum := settings.get("quorum", {}).get("fraction", 1)) <= 1:

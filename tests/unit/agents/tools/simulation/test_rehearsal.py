@@ -92,6 +92,7 @@ def test_the_error_of_a_site_is_shown_in_full():
         ({"labelling": {"error_rate": 0.1}}, "their own labels"),
         ({"training": {"ditto": 1}}, "shared model"),
         ({"users": 7}, "each site is one user"),
+        ({"users": 0}, "each site is one user"),
         ({"examples_per_user": 20}, "all its own examples"),
         ({"data": "lyon.csv"}, "all its own examples"),
         ({"training": {"momentum": 0.9}}, "would ignore `training.momentum`"),
