@@ -1,13 +1,13 @@
 """Compare fedbus with other frameworks on the same runs: ``make bench-peers ARGS="--workloads empty --repeat 2"``.
 
 The frameworks alternate, so that other load on the machine affects all alike. The command exits with 1 when one of them
-fails, or when their accuracies differ by more than the workload's tolerance.
+fails, or when their accuracies differ by more than the workload's tolerance. ``sites-400mb`` needs 20 GB of memory
+and 15 GB of disk.
 """
 
 from __future__ import annotations
 
 import argparse
-import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -19,16 +19,15 @@ from rich.console import Console
 import fedbus
 from benchmarks.common import write
 from benchmarks.peers import ours
-from benchmarks.peers.environments import BUILD, environment, python_of
+from benchmarks.peers.environments import BUILD, python_of, usage_of
 from benchmarks.peers.runner import Usage
+from benchmarks.peers.sites import SITE_WORKLOADS, race_sites
 from benchmarks.peers.table import OURS, SIMULATED, disagreement, ratios, result_of, table_of
 from benchmarks.peers.task import Rounds
 from benchmarks.peers.workloads import WORKLOADS, Workload, prepare
 from fedbus.data.errors import SourceMissingError
 from fedbus.data.fashion_mnist import load_split
 
-# Timeout of one run of one framework, in seconds.
-DEADLINE_S = 1800.0
 ROUNDS, RECORDING = "rounds.json", "recording.jsonl.gz"
 Command = Callable[[Workload, Path, Path], list[str]]
 """Returns the command that runs a workload. The paths are the workload's folder and an empty folder for the results."""
@@ -71,21 +70,13 @@ def run(command: Sequence[str], out: Path) -> tuple[Usage, Rounds]:
     Raises:
         RuntimeError: the command failed. The message contains the end of its output.
     """
-    usage = out / "usage.json"
-    argv = [sys.executable, "-m", "benchmarks.peers.runner", str(usage), str(DEADLINE_S), "--", *command]
-    # Start every run with an empty cache.
-    empty_cache = {"XDG_CACHE_HOME": str(out / "cache")}
-    done = subprocess.run(
-        argv, env=environment() | empty_cache, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
-    )
-    if done.returncode:
-        raise RuntimeError(f"{' '.join(command)} exited with {done.returncode}:\n{done.stdout[-3000:]}")
+    usage = usage_of(command, out)
     # `fedbus demo` writes a recording of its run. All other commands write their rounds.
     if (recording := out / RECORDING).exists():
         rounds = ours.rounds_of((event.time, event.data) for event in fedbus.recording(recording).events())
     else:
         rounds = Rounds.model_validate_json((out / ROUNDS).read_text())
-    return Usage.read(usage), rounds
+    return usage, rounds
 
 
 def race(workload: Workload, names: Sequence[str], repeat: int) -> list[str]:
@@ -135,23 +126,31 @@ def _report(workload: Workload, runs: Mapping[str, Sequence[tuple[Usage, Rounds]
 
 def main() -> None:
     """Parse the command line and run the workloads."""
+    every = [*WORKLOADS, *SITE_WORKLOADS]
     parser = argparse.ArgumentParser(prog="make bench-peers", description=__doc__)
-    parser.add_argument("--workloads", default=",".join(WORKLOADS), help="default: %(default)s")
+    parser.add_argument("--workloads", default=",".join(every), help="default: %(default)s")
     parser.add_argument("--contestants", default=",".join(CONTESTANTS), help="default: %(default)s")
     parser.add_argument("--repeat", type=int, default=3, help="runs of each framework per workload; default: 3")
     parser.add_argument("--rounds", type=int, help="number of rounds, at least 2; default: that of the workload")
     arguments = parser.parse_args()
     workloads, names = arguments.workloads.split(","), arguments.contestants.split(",")
-    for unknown, known in ((set(workloads) - set(WORKLOADS), WORKLOADS), (set(names) - set(CONTESTANTS), CONTESTANTS)):
+    for unknown, known in ((set(workloads) - set(every), every), (set(names) - set(CONTESTANTS), CONTESTANTS)):
         if unknown:
             parser.error(f"unknown name: {', '.join(sorted(unknown))}; choose from {', '.join(known)}")
+    if arguments.repeat < 1 or (arguments.rounds is not None and arguments.rounds < 2):
+        parser.error("--repeat is at least 1, and --rounds at least 2")
     try:
-        if any(WORKLOADS[name].make for name in workloads):
+        if any(WORKLOADS[name].make for name in workloads if name in WORKLOADS):
             load_split("test")
     except SourceMissingError as error:
         parser.error(f"{error.message} ({error.hint}); or choose --workloads empty,default")
-    chosen = [WORKLOADS[name].lasting(arguments.rounds) for name in workloads]
-    if problems := [problem for workload in chosen for problem in race(workload, names, arguments.repeat)]:
+    problems = []
+    for name in workloads:
+        if name in SITE_WORKLOADS:
+            problems += race_sites(name, names, arguments.repeat, arguments.rounds)
+        else:
+            problems += race(WORKLOADS[name].lasting(arguments.rounds), names, arguments.repeat)
+    if problems:
         sys.exit("\n".join(problems))
 
 

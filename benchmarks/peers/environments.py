@@ -1,15 +1,20 @@
-"""Create a virtual environment with pinned packages for each framework, in ``build/peers/NAME``."""
+"""Create a virtual environment with pinned packages for each framework, in ``build/peers/NAME``, and run commands."""
 
 from __future__ import annotations
 
 import os
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
+
+from benchmarks.peers.runner import Usage
 
 PEERS = Path(__file__).parent
 ROOT = PEERS.parents[1]
 BUILD = ROOT / "build" / "peers"
+# Timeout of one run of one framework, in seconds.
+DEADLINE_S = 1800.0
 
 
 def python_of(name: str) -> str:
@@ -38,3 +43,21 @@ def environment() -> dict[str, str]:
     """
     no_telemetry = {"FLWR_TELEMETRY_ENABLED": "0", "RAY_USAGE_STATS_ENABLED": "0", "FLWR_HOME": str(BUILD / "flwr")}
     return {**os.environ, **no_telemetry, "FLWR_DISABLE_UPDATE_CHECK": "1", "PYTHONPATH": str(ROOT)}
+
+
+def usage_of(command: Sequence[str], out: Path) -> Usage:
+    """Run a command with its cache in the folder ``out``, and return its resource usage.
+
+    Raises:
+        RuntimeError: the command failed. The message contains the end of its output.
+    """
+    usage = out / "usage.json"
+    argv = [sys.executable, "-m", "benchmarks.peers.runner", str(usage), str(DEADLINE_S), "--", *command]
+    # Start every run with an empty cache.
+    empty_cache = {"XDG_CACHE_HOME": str(out / "cache")}
+    done = subprocess.run(
+        argv, env=environment() | empty_cache, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+    )
+    if done.returncode:
+        raise RuntimeError(f"{' '.join(command)} exited with {done.returncode}:\n{done.stdout[-3000:]}")
+    return Usage.read(usage)

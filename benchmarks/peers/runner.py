@@ -86,7 +86,7 @@ def _measured(command: list[str], deadline_s: float) -> Usage:
         family = descendants(os.getpid())
         if status is not None and not _has_children():
             break
-        peak = max(peak, sum(map(_memory, family)))
+        peak = max(peak, sum(map(memory_of, family)))
         seen |= {(pid, begun): cpu for pid in family for begun, cpu in _cpu(pid)}
         if time.monotonic() > deadline:
             for pid in family:
@@ -153,7 +153,8 @@ def _cpu(pid: int) -> Iterator[tuple[int, float]]:
         yield int(fields[19]), (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def _memory(pid: int) -> int:
+def memory_of(pid: int) -> int:
+    """Return the bytes of a process (PSS), or 0 if it has ended."""
     with contextlib.suppress(OSError):
         for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
             if line.startswith("Pss:"):

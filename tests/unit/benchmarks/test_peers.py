@@ -10,8 +10,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from benchmarks.peers.federation import Federated
 from benchmarks.peers.ours import rounds_of
 from benchmarks.peers.runner import Usage
+from benchmarks.peers.sites import TOLERANCE, Learned
 from benchmarks.peers.table import Result, disagreement, ratios, result_of
 from benchmarks.peers.task import Rounds, Task
 from benchmarks.peers.workloads import WORKLOADS, cohort, prepare
@@ -89,6 +91,22 @@ def test_who_learned_something_else_is_named() -> None:
     assert disagreement({"fedbus": ONE, "other": replace(ONE, accuracy=0.71)}, 0.01) == ""
     assert "other 71.10%" in disagreement({"fedbus": ONE, "other": replace(ONE, accuracy=0.711)}, 0.01)
     assert "before the first round" in disagreement({"fedbus": ONE, "other": replace(ONE, base_accuracy=0.6)}, 0.01)
+
+
+def test_later_rounds_at_sites_last_from_the_first_model_to_the_last_scores() -> None:
+    assert Federated(times=[100, 104, 109, 110], losses=[3, 2, 1]).later_round_s == 5
+
+
+def test_sites_that_end_with_another_model_or_skip_an_evaluation_are_noticed() -> None:
+    first = Learned(np.float32([0.5, 0.25]), [0.2, 0.1])
+    assert first.distance(first._replace(model=first.model + 1e-7)) < TOLERANCE
+    for change in (
+        {"model": first.model + 1e-4},
+        {"model": first.model * np.nan},
+        {"losses": [0.2]},
+        {"losses": [0.2, 0]},
+    ):
+        assert first.distance(first._replace(**change)) > TOLERANCE
 
 
 @pytest.mark.large
