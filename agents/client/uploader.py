@@ -27,6 +27,8 @@ from fedbus.bus.process.crash_points import crash_point
 
 CHUNK_WINDOW = 4
 """Chunks that are sent ahead of the gateway's acknowledgement, so that the latency does not limit the speed."""
+SLOWEST_STORE = 1e6
+"""Bytes a second that a busy gateway is expected to check and store. Heartbeats detect a lost connection earlier."""
 REPORT_EVERY_S = 1.0
 """Seconds between two reports that a long upload advances. The round stays open meanwhile."""
 
@@ -73,17 +75,19 @@ class Uploader:
         self._number += 1
         number, size = self._number, len(finished.data)
         answers = self._answers[number] = asyncio.Queue()
-        digest = hashlib.sha256(finished.data).hexdigest()
+        wait_s = ANSWER_S + size / SLOWEST_STORE
         if size <= chunk_bytes:
+            digest = hashlib.sha256(finished.data).hexdigest()
             whole = WholeUpdate(
                 lease=lease, upload=number, sha256=digest, metrics=finished.metrics, seals=finished.seals
             )
             await socket.send(encode_whole(whole, finished.data))
             crash_point("client.update_sent")
-            answer = await _next(answers)
+            answer = await _next(answers, wait_s)
         else:
+            digest = (await asyncio.to_thread(hashlib.sha256, finished.data)).hexdigest()
             await socket.send(UploadBegin(lease=lease, upload=number, size=size, sha256=digest).model_dump_json())
-            answer = await _next(answers)
+            answer = await _next(answers, wait_s)
             crash_point("client.upload_begun")
         # Only an update in chunks gets offsets as answers.
         sent = acknowledged = answer.offset if isinstance(answer, UploadOffset) else size
@@ -102,13 +106,13 @@ class Uploader:
                 commit = UploadCommit(lease=lease, upload=number, metrics=finished.metrics, seals=finished.seals)
                 await socket.send(commit.model_dump_json())
                 crash_point("client.committed")
-            answer = await _next(answers)
+            answer = await _next(answers, wait_s)
         self._answers.pop(number, None)
         return answer if isinstance(answer, UploadAccepted | UploadRejected) else None
 
 
-async def _next(answers: asyncio.Queue[ServerMessage]) -> ServerMessage:
-    async with asyncio.timeout(ANSWER_S):
+async def _next(answers: asyncio.Queue[ServerMessage], wait_s: float) -> ServerMessage:
+    async with asyncio.timeout(wait_s):
         return await answers.get()
 
 

@@ -23,6 +23,8 @@ IN_MEMORY_BYTES = 4 << 20
 """Bytes up to which ``ObjectReader.local`` keeps an object in memory."""
 _BATCH_CHUNKS = 16
 """Chunks that are requested at a time."""
+CHUNKS_PER_THREAD = 8
+"""Chunks of a file that a thread processes at a time. Handing over a single one costs about as much as hashing it."""
 T = TypeVar("T")
 
 
@@ -210,17 +212,22 @@ class ObjectReader:
         file.truncate()
         meta, ref = await self._resolve(ref)
         check, end = hashlib.sha256(), 0
+        waiting: list[bytes] = []
 
-        def take(chunk: bytes) -> None:
-            check.update(chunk)
-            file.write(chunk)
+        def take() -> None:
+            for chunk in waiting:
+                check.update(chunk)
+                file.write(chunk)
+            waiting.clear()
 
         with self._checking_claim(meta):
             if ref.size:
                 async with contextlib.aclosing(self._chunks(meta, ref, 0, hashed=True)) as chunks:
                     async for offset, chunk in chunks:
-                        await asyncio.to_thread(take, chunk)
+                        waiting.append(chunk)
                         end = offset + len(chunk)
+                        if len(waiting) == CHUNKS_PER_THREAD or end == ref.size:
+                            await asyncio.to_thread(take)
             if (check.hexdigest(), end) != (ref.sha256, ref.size):
                 raise _corrupt_error(ref)
         await asyncio.to_thread(file.flush)

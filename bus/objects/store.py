@@ -23,7 +23,7 @@ from fedbus.bus.broker.topology import BUCKET
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import CHUNK_BYTES, Bucket
-from fedbus.bus.objects.reader import ObjectReader
+from fedbus.bus.objects.reader import CHUNKS_PER_THREAD, ObjectReader
 from fedbus.bus.process.batches import in_batches
 from fedbus.bus.schemas.subjects import upload_name
 from fedbus.bus.schemas.values import Ref, RefWithin
@@ -180,8 +180,9 @@ class ObjectStore(ObjectReader):
             async def chunks() -> AsyncIterator[bytes]:
                 file.seek(0)
                 check = hashlib.sha256()
-                while chunk := await asyncio.to_thread(_read, file, check):
-                    yield chunk
+                while several := await asyncio.to_thread(_read, file, check):
+                    for chunk in several:
+                        yield chunk
                 if (check.hexdigest(), file.tell()) != (digest, ref.size):
                     raise _digest_mismatch(digest)
 
@@ -264,7 +265,8 @@ def _digest(file: BufferedReader) -> str:
     return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def _read(file: BufferedReader, check: hashlib._Hash) -> bytes:
-    chunk = file.read(CHUNK_BYTES)
-    check.update(chunk)
-    return chunk
+def _read(file: BufferedReader, check: hashlib._Hash) -> list[bytes]:
+    chunks = [chunk for _ in range(CHUNKS_PER_THREAD) if (chunk := file.read(CHUNK_BYTES))]
+    for chunk in chunks:
+        check.update(chunk)
+    return chunks
