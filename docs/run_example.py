@@ -97,11 +97,14 @@ class Reader:
             process.kill()
 
     def read(self, page: str) -> None:
-        """Run all blocks of a page.
+        """Copy the example programs to which a page links, and run all its blocks.
 
         Raises:
             FailedError: a command or program failed.
         """
+        for program in DOCS.glob("examples/*.py"):
+            if f"]({program.name})" in page:
+                (self.folder / program.name).write_bytes(program.read_bytes())
         for block in blocks(page):
             if block.not_run:
                 continue

@@ -130,7 +130,7 @@ class CodeLearner:
             raise SiteProblemError("wrong_shape", f"with scaffold, train must return a state of {len(delta)} values")
         with np.errstate(all="ignore"):
             delta -= parameters
-        return Trained(delta, reply.get("examples", self.sizes[0]), None if state is None else state.tobytes())
+        return Trained(delta, self.sizes[0] or reply["examples"], None if state is None else state.tobytes())
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
         """Return the code's means without those that are undefined, or else the graph's results."""
@@ -140,7 +140,7 @@ class CodeLearner:
             return "too_few"
         if not (reply := self._do("evaluate", parameters, task)).get("means"):
             return "no_evaluate"
-        if (examples := reply.get("examples", self.sizes[1])) < 1:
+        if (examples := self.sizes[1] or reply["examples"]) < 1:
             return "too_few"
         means = {name: mean for name, mean in reply["means"].items() if abs(mean) <= _LARGEST}
         for name in sorted(reply["means"].keys() - means.keys() - self._undefined):

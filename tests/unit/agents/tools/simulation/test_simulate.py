@@ -278,3 +278,11 @@ def test_a_program_with_an_event_loop_can_simulate():
 def test_missing_artifacts_are_named(tmp_path):
     with pytest.raises(Exception, match=str(tmp_path)):
         simulate("trial", small(), RunSources(tmp_path), SimulationOptions())
+
+
+def test_a_training_function_can_take_and_return_named_arrays():
+    def by_name(parameters: Vector, task: UserTask) -> dict:
+        assert {name: array.shape for name, array in task.arrays.items()} == task.shapes
+        return {name: shifted(array, task).astype(np.float64) for name, array in reversed(task.arrays.items())}
+
+    assert simulated(small(), train=by_name).finished == simulated(small(), train=shifted).finished

@@ -1,0 +1,46 @@
+"""Sites run their own code in live runs."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted, UserJoined
+from tests.commands.federation import STUDY, Federation, only
+from tests.commands.test_pages import reader, reading
+from tests.hub import hub_model
+from tests.own_code import python_with
+
+
+@pytest.mark.large
+async def test_changed_code_is_refused_and_the_right_code_trains_without_fedbus(shell):
+    federation = await Federation.of(shell, "lyon", "oslo")
+    options = ("--run", "heart", "--python", str(python_with(shell.folder / "env", "numpy*")))
+    (shell.folder / "changed.py").write_text(STUDY.replace("30", "31"))
+    await federation.join("lyon", "--code", "study.py", *options)
+    oslo = await federation.join("oslo", "--code", "changed.py", *options)
+    await federation.start("heart", "--code", "study.py", "--rounds", "2")
+    refused = await federation.until("heart", UserJoined, user="oslo", problem="other_code")
+    await oslo.says("changed.py")
+    await oslo.stop()
+    assert "oslo" not in {update.user for update in only(UpdateSubmitted, refused)}
+
+    oslo = await federation.join("oslo", "--code", "study.py", *options)
+    first, *_, last = only(ModelEvaluated, await federation.until("heart"))
+    assert last.loss < first.loss
+    assert await oslo.ended() == 0, oslo.said
+
+
+@pytest.mark.full
+@pytest.mark.timeout(1800)
+def test_three_sites_tune_a_language_model(tmp_path, capfd):
+    with hub_model("HuggingFaceTB/SmolLM2-135M-Instruct"), reader(tmp_path) as page_reader:
+        page_reader.read(reading.read_example("smollm"))
+    said = capfd.readouterr().err
+    before, after = ([*map(float, re.findall(rf"round {n} at this site: loss ([\d.]+)", said))] for n in (0, 2))
+    assert len(before) == len(after) == 3
+    assert sum(after) < 0.8 * sum(before)
+    lyon, oslo, bern = (path.read_bytes() for path in tmp_path.glob("*/chat/model/adapter/*.safetensors"))
+    assert lyon == oslo == bern
+    assert len((tmp_path / "smollm.py").read_text().splitlines()) <= 60

@@ -1,0 +1,117 @@
+"""Client apps run with the real flwr, in an environment without fedbus."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from benchmarks.peers.environments import PEERS
+from fedbus.agents.runtime.own_code.model import code_digest
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
+from tests.own_code import opened, python_with, task
+
+PROJECT = """
+[tool.flwr.app.components]
+clientapp = "ward.client:app"
+[tool.flwr.app.config]
+local.step = 1
+scale = 1
+"""
+COMMON = """
+import os
+from flwr.app import ArrayRecord, ConfigRecord, Message, MetricRecord, RecordDict
+from flwr.client import NumPyClient
+from flwr.clientapp import ClientApp
+
+def moved(arrays, config, context):
+    node, run = dict(context.node_config), context.run_config
+    assert os.path.isdir(node.pop("data-path")) and os.environ["FLWR_TELEMETRY_ENABLED"] == "0"
+    assert node == {"site": "oslo", "partition-id": 1, "num-partitions": 2}
+    assert [array.dtype.name for array in arrays] == ["float64", "int64"]
+    seen = context.state.setdefault("seen", ConfigRecord({"tasks": 0}))
+    seen["tasks"] += config["server-round"]
+    return [arrays[0] + run["local.step"] * run["scale"] * config["lr"], arrays[1] + seen["tasks"]]
+"""
+MESSAGES = """
+app = ClientApp()
+
+@app.train()
+def train(message, context):
+    arrays = moved(message.content["arrays"].to_numpy_ndarrays(), message.content["config"], context)
+    return Message(RecordDict({"a": ArrayRecord(arrays), "m": MetricRecord({"num-examples": 80})}), reply_to=message)
+
+@app.evaluate()
+def evaluate(message, context):
+    metrics = MetricRecord({"num-examples": 25, "eval_loss": 2.0, "eval_acc": 0.75, "dice": 0.5, "curve": [1, 2]})
+    return Message(RecordDict({"m": metrics}), reply_to=message)
+"""
+NUMPY = """
+app = ClientApp(lambda context: Ward(context).to_client())
+
+class Ward(NumPyClient):
+    def __init__(self, context):
+        self.given = context
+
+    def fit(self, parameters, config):
+        return moved(parameters, config, self.given), 80, {}
+
+    def evaluate(self, parameters, config):
+        return 2.0, 25, {"accuracy": 0.75, "dice": 0.5, "note": "text"}
+"""
+
+
+@pytest.fixture(scope="module")
+def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    python = python_with(tmp_path_factory.mktemp("flwr"))
+    pip = [sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile"]
+    # pip needs the machine's certificates instead of the single one of conftest.py.
+    variables = {name: value for name, value in os.environ.items() if name != "SSL_CERT_FILE"}
+    subprocess.run([*pip, "flwr", "-c", PEERS / "flower" / "requirements.txt"], check=True, env=variables)
+    return python
+
+
+def app_in(folder: Path, client: str) -> str:
+    (folder / "ward").mkdir(parents=True)
+    (folder / "ward" / "client.py").write_text(COMMON + client)
+    (folder / "pyproject.toml").write_text(PROJECT)
+    np.savez(folder / "first.npz", weight=np.zeros((1, 2)), count=[5])
+    return f"flower:{folder}"
+
+
+@pytest.mark.large
+def test_both_kinds_of_apps_train_evaluate_and_keep_their_state(python, tmp_path):
+    for folder, client in (tmp_path / "messages", MESSAGES), (tmp_path / "numpy", NUMPY):
+        setup = SiteSetup(folder, code=app_in(folder, client), python=python)
+        with opened(setup, initial=folder / "first.npz", params={"lr": 0.5, "scale": 3}) as (learner, base):
+            first = learner.train(base, task())
+            assert (first.delta.tolist(), first.examples) == ([1.5, 1.5, 1], 80)
+            assert [learner.train(base, task(state=state)).delta[2] for state in (first.state, None)] == [2, 1]
+            (part,) = learner.evaluate(base, task()).parts
+            assert (part.examples, part.means) == (25, {"loss": 2, "accuracy": 0.75, "dice": 0.5})
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "client", [MESSAGES.split("@app.evaluate")[0], NUMPY.split("def evaluate")[0]], ids=["messages", "numpy"]
+)
+def test_an_app_needs_no_evaluation_but_the_config_of_its_server(python, tmp_path, client):
+    setup = SiteSetup(tmp_path, code=app_in(tmp_path, client), python=python)
+    with opened(setup, initial=tmp_path / "first.npz") as (learner, base):
+        assert learner.evaluate(base, task()) == "no_evaluate"
+        with pytest.raises(SiteProblemError, match=r"(?s)KeyError.*lr.*--param"):
+            learner.train(base, task())
+        with pytest.raises(SiteProblemError, match="scaffold"):
+            learner.train(base, task(has_control=True))
+
+
+def test_the_digest_covers_the_modules_of_an_app_but_not_its_environment(tmp_path):
+    ours, theirs = app_in(tmp_path / "a", NUMPY), app_in(tmp_path / "b", NUMPY)
+    python_with(tmp_path / "b" / "env").with_name("tool.py").touch()
+    assert code_digest(ours) == code_digest(theirs)
+    (tmp_path / "b" / "ward" / "more.py").touch()
+    assert code_digest(ours) != code_digest(theirs)
