@@ -6,11 +6,22 @@ import re
 
 import pytest
 
+import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted, UserJoined
 from tests.commands.federation import STUDY, Federation, only
 from tests.commands.test_pages import reader, reading
 from tests.hub import hub_model
 from tests.own_code import python_with
+
+
+def test_an_evaluation_gets_the_state_of_its_round(tmp_path):
+    (study := tmp_path / "study.py").write_text(
+        f"{STUDY}\ndef load(path): return range(20), range(20)\n"
+        "def train(p, t): return p, p + 1 if t.state is None else t.state + 1\n"
+        "def evaluate(p, t): return {'loss': 0 if t.state is None else t.state[0]}"
+    )
+    run = fedbus.simulate(code=str(study), sites={"lyon": tmp_path, "oslo": tmp_path}, rounds=3)
+    assert run.table("rounds")["loss"].tolist() == [0, 1, 2, 3]
 
 
 @pytest.mark.large
@@ -27,8 +38,8 @@ async def test_changed_code_is_refused_and_the_right_code_trains_without_fedbus(
     assert "oslo" not in {update.user for update in only(UpdateSubmitted, refused)}
 
     oslo = await federation.join("oslo", "--code", "study.py", *options)
-    first, *_, last = only(ModelEvaluated, await federation.until("heart"))
-    assert last.loss < first.loss
+    *_, last = only(ModelEvaluated, await federation.until("heart"))
+    assert last.updated.loss < last.base.loss
     assert await oslo.ended() == 0, oslo.said
 
 

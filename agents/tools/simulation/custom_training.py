@@ -77,9 +77,9 @@ class CustomLearner(EngineLearner):
         keeps_states: whether the run keeps the states that the function returns.
     """
 
-    def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool, params: Mapping[str, Any]) -> None:
+    def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool) -> None:
         super().__init__(data)
-        self._train, self._keeps_states, self._params = train, keeps_states, params
+        self._train, self._keeps_states = train, keeps_states
         self._shapes = {tensor.name: tensor.shape for tensor in data.manifest.trainable}
 
     @property
@@ -117,7 +117,6 @@ class CustomLearner(EngineLearner):
             state=shared.state_of(task.user),
             control=None if control is None else control[: len(base)],
             shapes=self._shapes,
-            params=dict(self._params),
             _split=lambda: split(base, self._shapes, {}),
         )
         try:

@@ -163,9 +163,7 @@ def simulate(
     manifest = ArtifactManifest.model_validate_json(objects.read(started.artifacts))
     data = RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled)
     if options.train is not None:
-        learner: EngineLearner = CustomLearner(
-            data, options.train, keeps_states=config.asynchronous is None, params=config.params
-        )
+        learner: EngineLearner = CustomLearner(data, options.train, keeps_states=config.asynchronous is None)
     elif device:
         # Imported here, because torch is optional and loads slowly.
         from fedbus.agents.tools.simulation.torch_learner import TorchLearner

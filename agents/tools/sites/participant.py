@@ -6,6 +6,7 @@ import logging
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -51,12 +52,15 @@ class Participant:
         """Return the values of a model, without reading them into memory."""
         return np.memmap(self._run.file_of(model), "<f4", "r")
 
+    def _states_until(self, last: int) -> list[Path]:
+        states = {int(path.suffix[1:]): path for path in self._run.folder.glob("state.*")}
+        return [states[number] for number in sorted(states) if number <= last]
+
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
         """Train a task. The metrics have no loss, because that of a step describes only a few examples."""
         began, base = time.monotonic(), self.parameters(spec.base_model)
         # Only a control variate goes to the server, whose strategy needs it.
-        states = {int(path.suffix[1:]): path for path in self._run.folder.glob("state.*")}
-        earlier = [states[number] for number in sorted(states) if number < task.round]
+        earlier = self._states_until(task.round - 1)
         state = self._run.file_of(task.state) if task.state else earlier.pop() if earlier else None
         control = self.parameters(spec.control)[: len(base)] if spec.control else None
         local, fetched = (
@@ -98,7 +102,8 @@ class Participant:
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
         """Measure the model of a round, and one that the site has trained alone for as many rounds."""
         event = UserEvaluated(run=self._run.started.run, round=number, user=self._run.site, model=model.sha256)
-        sums = self.learner.evaluate(self.parameters(model), self._own_task(number, check))
+        state = states[-1].read_bytes() if (states := self._states_until(number)) else None
+        sums = self.learner.evaluate(self.parameters(model), replace(self._own_task(number, check), state=state))
         if not isinstance(sums, UserSums):
             return Measured(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
         score, alone = self._score(sums), self._alone(number, check) if number and self._trains_alone else None
@@ -132,7 +137,7 @@ class Participant:
                 parameters, state = np.asarray(parameters + trained.delta), trained.state or state
                 with replacing(path) as file:
                     np.savez(file, round=missing, parameters=parameters, state=np.frombuffer(state, np.uint8))
-            sums = self.learner.evaluate(parameters, self._own_task(number, check))
+            sums = self.learner.evaluate(parameters, replace(self._own_task(number, check), state=state or None))
         except SiteProblemError as error:
             log.warning("the site stops training alone, and goes on with the others: %s", error.message)
             self._trains_alone = False
