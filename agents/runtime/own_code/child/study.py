@@ -96,8 +96,9 @@ class Study:
 def _length(part: Any) -> int:
     """Return the number of examples. The length of ``(x, y)``, of a dict of columns or of a DataLoader is another."""
     columns = list(part.values()) if isinstance(part, dict) else part if isinstance(part, tuple) else ()
-    if columns and getattr(columns[0], "shape", ()):
-        return int(columns[0].shape[0])
+    if columns and (isinstance(columns[0], list) or getattr(columns[0], "shape", ())):
+        part = columns[0]
     if hasattr(part, "batch_sampler"):
         return len(part.sampler if isinstance(part.sampler, Sized) else part.dataset)
-    return len(part)
+    # A sparse matrix refuses `len`.
+    return int(part.shape[0]) if hasattr(part, "tocsr") else len(part)

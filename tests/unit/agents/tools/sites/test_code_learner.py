@@ -170,7 +170,7 @@ def test_an_undefined_mean_is_left_out(study):
 
 
 def test_load_gets_the_held_out_file_and_a_pair_of_arrays_counts_its_rows(study, tmp_path):
-    load = "def load(path, held_out): return (np.ones((9, 4)), np.ones(9)), held_out.name"
+    load = "def load(path, held_out): return (np.ones((9, 4)), np.ones(9)), {'text': list(held_out.name)}"
     with opened(study(load, held_out=tmp_path / "b.csv")) as (learner, _):
         assert learner.sizes == (9, len("b.csv"))
 
