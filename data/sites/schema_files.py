@@ -14,7 +14,7 @@ from fedbus.data.encodings import read_short_text, read_text
 from fedbus.data.errors import PreparationError, reading
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.tables.label import level_name
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Scaling, SchemaFile, names_of
+from fedbus.data.tables.schema import SPREAD, CategoryColumn, ClassLabel, NumberColumn, Scaling, SchemaFile, names_of
 from fedbus.data.tokens import BYTES
 
 _HINT = "correct it, or write it with fedbus site schema"
@@ -55,7 +55,10 @@ def _table_fields(file: SchemaFile) -> dict[str, Any]:
     classes = label.classes if isinstance(label, ClassLabel) else tuple(map(level_name, label.levels))
     if len(classes) < 2 or not names or label.name in (column.name for column in file.columns):
         raise ValueError("it needs a column, and a label with two classes that is not among its columns")
-    known = dict(zip(given.columns or names, zip(given.mean, given.deviation, strict=True), strict=False))
+    # A column that was renamed or added has only its range.
+    numbers = [column for column in file.columns if isinstance(column, NumberColumn)]
+    known = {it.name: ((it.low + it.high) / 2, abs(it.high - it.low) / (2 * SPREAD) or 1) for it in numbers}
+    known |= dict(zip(given.columns or names, zip(given.mean, given.deviation, strict=True), strict=False))
     mean, deviation = zip(*(known.get(name, (0.0, 1.0)) for name in names), strict=True)
     columns = tuple(
         column

@@ -145,10 +145,8 @@ class _Encoder:
         described, graph = self._run.dataset, self._graph
         table, schema = described.table, described.examples
         if isinstance(part, Examples):
-            if table and (part.table and part.table.value_names, part.scaling) != (
-                table.value_names,
-                described.scaling,
-            ):
+            own = part.table and (part.table.value_names, part.table.label.name, part.scaling)
+            if table and own != (table.value_names, table.label.name, described.scaling):
                 message = f"{self._setup.data} was not prepared with the run's schema"
                 raise errors.PreparationError(message, hint="name the table itself, and not the prepared folder")
             return part

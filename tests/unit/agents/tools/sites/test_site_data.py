@@ -214,6 +214,9 @@ def test_an_edited_schema_keeps_the_common_scaling() -> None:
     before, schema = read_examples(lyon, code_run())[0].examples, json.loads(SCHEMA.read_text())
     SCHEMA.write_text(json.dumps(schema | {"columns": schema["columns"][1:]}), encoding="utf-16")
     np.testing.assert_array_equal(read_examples(lyon, code_run())[0].examples, before[:, 1:])
+    schema["columns"][0]["name"] = "Age"
+    SCHEMA.write_text(json.dumps(schema))
+    np.testing.assert_allclose(read_examples(lyon, code_run())[0].examples, before, atol=1e-6)
     with pytest.raises(DataMismatchError, match="the model takes images"):
         artifacts_for(SCHEMA, None, DEFAULT_ARTIFACTS, PreparationListener())
 
