@@ -415,6 +415,46 @@ async def lesson() -> None:
     await give_lesson(default_folder(), ("sneaker", "bag"), camera, 12, on_screen)
 
 
+async def sites() -> None:
+    """Take a screenshot of a run at four hospitals with made-up patients, while it waits for one of them."""
+    draw, rows = random.Random(3), {"bern": 160, "lyon": 420, "oslo": 300, "porto": 220}
+    async with contextlib.AsyncExitStack() as stack:
+        fedbus = await stack.enter_async_context(started("native:1"))
+        playwright = await stack.enter_async_context(async_playwright())
+        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
+        page = await browser.new_page(viewport={"width": 1320, "height": 1130}, color_scheme="light")
+        invitations = re.findall(r"site join \S+ --token \S+", await fedbus("site", "invite", *rows))
+        for (name, count), invitation in zip(rows.items(), invitations, strict=True):
+            patients = [[round(draw.gauss(0, 1), 2) for _ in range(40)] for _ in range(count)]
+            table = [[*(f"lab_{at}" for at in range(40)), "diagnosis"]]
+            table += [[*map(str, labs), "ill" if draw.gauss(sum(labs), 1) > 0 else "well"] for labs in patients]
+            (fedbus.folder / f"{name}.csv").write_text("\n".join(map(",".join, table)))
+            words = (*invitation.split(), "--data", f"{name}.csv", "-o", name)
+            site = await asyncio.create_subprocess_exec(
+                sys.executable, "-m", "fedbus.agents.tools.cli", *words, cwd=fedbus.folder
+            )
+            stack.push_async_callback(stop, site)
+        await page.goto((await fedbus("dashboard")).strip())
+        await expect(page.locator("#invited")).to_contain_text("4 connected", timeout=120_000)
+        await fedbus("site", "schema", "--label", "diagnosis", "-o", "schema.json")
+        options = ("--sites", "all", "--like", "schema.json", "--rounds", "100", "--seed", "7")
+        await fedbus("run", "start", "--name", "heart", "--start-round", *options)
+        await go(page, "runs/heart")
+        await page.locator("#rounds tbody tr").nth(7).wait_for(timeout=120_000)
+        await stop(site)
+        await expect(page.locator("#sites")).to_contain_text("1 away", timeout=120_000)
+        await expect(page.locator("#sites [data-kind=awaited]")).to_have_count(1, timeout=120_000)
+        keep("sites", await page.screenshot())
+        await browser.close()
+
+
+async def stop(process: asyncio.subprocess.Process) -> None:
+    """End a process unless it has ended."""
+    with contextlib.suppress(ProcessLookupError):
+        process.terminate()
+    await process.wait()
+
+
 async def corrected(report: Path) -> None:
     """Take the card with the photos of a report, as a JPEG."""
     async with async_playwright() as playwright:
@@ -434,10 +474,10 @@ async def main(names: list[str]) -> None:
     for name in LEAKS:
         if not names or name in names:
             await leak(name)
-    for take in (element, lesson):
+    for take in (element, lesson, sites):
         if not names or take.__name__ in names:
             await take()
-    if names and {*LEAKS, "element", "lesson"} >= set(names):
+    if names and {*LEAKS, "element", "lesson", "sites"} >= set(names):
         return
     async with contextlib.AsyncExitStack() as stack:
         fedbus, address = await stack.enter_async_context(running())

@@ -118,7 +118,7 @@ export type UserState = (typeof USER_STATES)[number];
 export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
   waiting: 'waiting for labels',
   labelled: 'has labels, no task yet',
-  assigned: 'has a task, and training has not begun',
+  assigned: 'has a task, and no update yet',
   predicting: "a client predicts labels for the user's examples",
   training: "a client trains on the user's examples",
   uploaded: 'the update has arrived',

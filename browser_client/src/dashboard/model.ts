@@ -263,8 +263,9 @@ export class Model {
       }
       const showsClients = view === 'run' || (view === 'runs' && this.runList?.length === 0);
       if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
+      const showsSites = view === 'runs' || shown?.playback.view.has.labels === false;
       // The states are an addition, and a proxy may not pass their path.
-      if (this.me.run === null) this.sites = await api.sites().catch(() => []);
+      if (showsSites && this.me.run === null) this.sites = await api.sites().catch(() => []);
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
       this.sites = [];

@@ -69,6 +69,7 @@ export function settingsOf(start: RunStart | null): Flat {
   if (start.partition !== undefined) all.set('partition', start.partition);
   if (start.simulated) all.set('simulated', 'yes');
   if (start.simulated?.devices) all.set('devices', start.simulated.devices);
+  if (all.has('code_digest')) all.set('code_digest', shortDigest(all.get('code_digest')!));
   all.set('data', shortDigest(start.dataset.sha256));
   all.set('artifacts', shortDigest(start.artifacts.sha256));
   all.set('base model', shortDigest(start.base_model.sha256));

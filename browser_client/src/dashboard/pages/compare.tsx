@@ -1,7 +1,7 @@
 /** Compare runs: scores, cost and results by class, and the settings that differ. */
 import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { bestRound, isIndependent, resultOf, scoredRounds } from '../../runs/best';
+import { areComparable, bestRound, isIndependent, resultOf, scoredRounds } from '../../runs/best';
 import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/class_measures';
 import { type ClassMeasure, measureOf, valueIn } from '../../runs/criterion';
 import { modelCurve, type XAxis } from '../../runs/curves';
@@ -226,7 +226,9 @@ function Results({ names, runs }: Compared): JSX.Element {
       `${name === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange} vs. base model`,
       views.map(({ kind }, at) => {
         const [base, last] = [valueOf(at, 0, DEFAULT_CRITERION), valueOf(at, -1, DEFAULT_CRITERION)];
-        return base === null || last === null ? '–' : metricOf(kind).change(last - base);
+        return base === null || last === null || !areComparable(views[at]!, 0, models[at]!.at(-1)!.round)
+          ? '–'
+          : metricOf(kind).change(last - base);
       }),
     ],
     ...[...(views.some(({ best_by }) => best_by === 'loss') ? ['loss'] : []), ...criteriaOf(views)]

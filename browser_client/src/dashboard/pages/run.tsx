@@ -314,8 +314,8 @@ export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.
           <>
             {round.failed ? ' · failed: ' : ' · closed: '}
             <ExternalText>
-              {round.ended === 'all' && !round.has.labels && round.missing
-                ? 'no site was still awaited'
+              {round.ended === 'all' && !round.has.labels && received < round.users
+                ? 'no further update was awaited'
                 : endReason(round.ended)}
             </ExternalText>
             {round.leavesLate && (round.missing ?? 0) > 0 && `, ${quantity(round.missing!, 'tasks')} still open`}

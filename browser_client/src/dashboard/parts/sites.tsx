@@ -105,8 +105,11 @@ function Site(props: SiteProps): JSX.Element {
   const isCurrent = round === currentRound(view);
   const [owed, problem] = isCurrent ? [owedBy(view, site), problemOf(joined)] : [null, ''];
   const isExcused = task !== undefined && stateOf(task) === 'excused';
+  // A site reports progress only once in a task, perhaps before this page was opened.
   const isTraining =
-    owed === 'update' && task?.state === 'working' && !problem && (connection ?? 'connected') === 'connected';
+    owed === 'update' &&
+    joined?.problem === null &&
+    (connection ? connection === 'connected' : task?.state === 'working');
   const evaluation = evaluations.get(until ?? Math.max(...evaluations.keys()));
   const note = isExcused
     ? `round ${round!.round} went on without it: ${task.reason}`

@@ -1,0 +1,70 @@
+"""The dashboard and the report of a run at sites."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from playwright.async_api import Browser, expect
+
+from fedbus.agents.tools.analysis.report.write import render_html
+from tests.browser.test_dashboard import AXE, go, problems_of
+from tests.commands.conftest import CommandForks, Shell, command_environment
+from tests.commands.federation import Federation
+
+pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
+LACKING = re.compile("label|misclassified|deadline|photo|in this tab|rejected update|was rejected|NaN|undefined")
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def shell(tmp_path: Path, client_page: Path) -> AsyncIterator[Shell]:
+    forks = CommandForks(command_environment())
+    shell = Shell(tmp_path, forks)
+    shell.environment["FEDBUS_GATEWAY_STATIC_DIR"] = str(client_page)
+    yield shell
+    await shell.close()
+    forks.close()
+
+
+async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser, shell: Shell, viewer: Path) -> None:
+    federation = await Federation.of(shell, "bern", "lyon", "oslo", "porto")
+    for name in ("hold-lyon-3", "break-oslo"):
+        (shell.folder / name).touch()
+    for name in ("bern", "lyon", "oslo"):
+        await federation.join(name, "--code", "study.py")
+    page = await chromium.new_page(viewport={"width": 375, "height": 800})
+    await page.goto((await shell.run("dashboard")).split()[0])
+    await expect(page.locator("#invited")).to_contain_text("3 connected, 1 away")
+
+    await federation.start("study", "--code", "study.py", "--rounds", "3", "--quorum", "0.5", "--deadline", "1")
+    await go(page, "runs/study")
+    bern, lyon, oslo, porto = (page.locator(f"[data-site={name}]") for name in federation.tokens)
+    await expect(page.locator(".heading")).to_contain_text("round 3 waits for lyon, oslo, porto")
+    await expect(lyon.locator(".chip")).to_have_text(["connected", "training"])
+    await expect(porto.locator(".chip")).to_have_text(["away", "update awaited"])
+    await expect(oslo).to_contain_text("Its code raised an error.")
+    await expect(bern).to_contain_text("120 training examples, 30 held out")
+    await page.get_by_label("Time of the run").press("Home")
+    await expect(oslo).to_contain_text("It has not joined the run.")
+    await expect(oslo).not_to_contain_text("connected")
+    await go(page, "train/own")
+    await expect(page.locator("main")).to_contain_text("There is no run yet.")
+
+    (shell.folder / "hold-lyon-3").unlink()
+    await federation.until("study")
+    await shell.run("record", "study", "-o", "study.jsonl.gz")
+    report = shell.folder / "report.html"
+    report.write_text(render_html(viewer.read_text(), "study", [(shell.folder / "study.jsonl.gz").read_bytes()]))
+    await page.goto(report.as_uri())
+    await page.evaluate(AXE.read_text())
+    await expect(bern.locator("dt")).to_contain_text(["together, round 3", "best alone"])
+    for view in ("", "/rounds/2", "/rounds/2/users/porto"):
+        await go(page, f"runs/study{view}")
+        await expect(porto.locator(".chip")).to_have_text(["excused"])
+        await expect(page.locator("main")).not_to_contain_text(LACKING)
+        assert await page.evaluate("document.documentElement.scrollWidth") == 375
+        assert await problems_of(page) == []
+    await page.close()
