@@ -1,8 +1,8 @@
 """Compare fedbus with other frameworks on the same runs: ``make bench-peers ARGS="--workloads empty --repeat 2"``.
 
 The frameworks alternate, so that other load on the machine affects all alike. The command exits with 1 when one of them
-fails, or when their accuracies differ by more than the workload's tolerance. ``sites-400mb`` needs 20 GB of memory
-and 15 GB of disk.
+fails, or when their accuracies differ by more than the workload's tolerance. ``sites-400mb`` needs 13 GB of memory
+and 15 GB of disk. Use a quiet machine: under heavy load, Flower's nodes start more and more processes.
 """
 
 from __future__ import annotations

@@ -62,7 +62,7 @@ def rounds_of(events: Iterable[tuple[datetime, Payload]]) -> Rounds:
         elif isinstance(event, ModelPublished):
             ends[event.round] = time
         elif isinstance(event, ModelEvaluated):
-            accuracies[event.round] = event.updated.accuracy
+            accuracies[event.round] = event.updated.accuracy or 0.0
             evaluated = time
     assert started is not None, "the run has no rounds"
     assert evaluated is not None, "the run has no evaluations"

@@ -65,7 +65,7 @@ class FixedPointSum:
         self.size = size
         self.weight = 0
         self.updates = 0
-        self._total = _aligned(1, size)[0].view(np.int64)
+        self._total: NDArray[np.int64] = _aligned(1, size)[0].view(np.int64)
         self._rounders: Counter[tuple[int, int]] = Counter()
         """For the start and end of a block, how often ``_total`` still contains ``_ROUNDER_BITS`` there."""
         self._magnitude = 0.0
