@@ -130,6 +130,10 @@ class CodeLearner:
             raise SiteProblemError("wrong_shape", f"with scaffold, train must return a state of {len(delta)} values")
         with np.errstate(all="ignore"):
             delta -= parameters
+        for tensor in self._run.manifest.trainable:
+            # The batch norms of torch count their steps, and a thousand steps exceed the limit of an update's values.
+            if tensor.name.endswith("num_batches_tracked"):
+                delta[tensor.span] = 0
         return Trained(delta, self.sizes[0] or reply["examples"], None if state is None else state.tobytes())
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
