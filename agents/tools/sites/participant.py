@@ -41,6 +41,8 @@ class Participant:
     def __init__(self, setup: SiteSetup, run: SiteRun, learner: Learner) -> None:
         self._setup, self._run, self.learner = setup, run, learner
         self._trains_alone = not run.started.config.skip_alone
+        self._scored = 0
+        """The round of the latest evaluation. Later ones still need their states."""
 
     @property
     def joined(self) -> UserJoined:
@@ -95,13 +97,14 @@ class Participant:
             return TaskResult(trained.delta, metrics, np.frombuffer(trained.state or local.state or b"", "<f4"))
         if trained.state is not None:
             write_atomically(self._run.folder / f"state.{task.round}", trained.state)
-        for path in earlier:
+        for path in self._states_until(min(task.round - 1, self._scored))[:-1]:
             path.unlink()
         return TaskResult(trained.delta, metrics)
 
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
         """Measure the model of a round, and one that the site has trained alone for as many rounds."""
         event = UserEvaluated(run=self._run.started.run, round=number, user=self._run.site, model=model.sha256)
+        self._scored = number
         state = states[-1].read_bytes() if (states := self._states_until(number)) else None
         sums = self.learner.evaluate(self.parameters(model), replace(self._own_task(number, check), state=state))
         if not isinstance(sums, UserSums):
