@@ -11,7 +11,6 @@ import typer
 from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.machine import is_this_machine
 from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli import edge_site
@@ -49,7 +48,7 @@ async def invite(names: Annotated[list[str], typer.Argument(metavar="NAME...", h
             typer.echo(f"# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
             typer.echo(f"fedbus site join {url} --token {token} --data FILE")
     errors.print("Send each site its line privately. A token cannot be shown again.", soft_wrap=True)
-    if is_this_machine(url):
+    if not url.startswith("https:"):
         errors.print("Sites on other machines need your HTTPS address in it (FEDBUS_GATEWAY_URL).", soft_wrap=True)
 
 
