@@ -52,8 +52,8 @@ def test_each_imported_package_is_declared() -> None:
                 imported.add(node.module.partition(".")[0])
     declared = {canonicalize_name(each.name) for each in REQUIREMENTS}
     providers = packages_distributions()
-    # pydantic pins its core.
-    foreign = imported - sys.stdlib_module_names - {"fedbus", "pydantic_core"}
+    # pydantic pins its core. Only the child process with a Flower app's own Python imports flwr.
+    foreign = imported - sys.stdlib_module_names - {"fedbus", "pydantic_core", "flwr"}
     assert {
         name for name in foreign if not declared & {*map(canonicalize_name, [name, *providers.get(name, ())])}
     } == set()

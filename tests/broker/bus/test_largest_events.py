@@ -26,7 +26,14 @@ LARGE = 1.2345678901234567e-300
 MANY = 2**53
 AT = datetime(2026, 12, 31, 23, 59, 59, 999_999, UTC)
 SCORE = results.Score(
-    accuracy=0.12345678901234567, loss=LARGE, precision=LARGE, recall=LARGE, f1=LARGE, auc=LARGE, of_class=LARGE
+    accuracy=0.12345678901234567,
+    loss=LARGE,
+    precision=LARGE,
+    recall=LARGE,
+    f1=LARGE,
+    auc=LARGE,
+    of_class=LARGE,
+    metrics={f"m{number:063}": LARGE for number in range(results.MAX_METRICS)},
 )
 
 
@@ -146,13 +153,16 @@ FIELDS: dict[str, Any] = {
     "inputs": "f" * 64,
     "privacy": protection.RoundPrivacy(**dict.fromkeys(protection.RoundPrivacy.model_fields, SCORE.accuracy)),
 }
+REAL_USER = {"examples": results.LARGEST_COUNT, "problem": "unreadable_column"}
 SPECIAL: dict[str, dict[str, Any]] = {
     "run.started": {"base_model": REF},
     "round.started": {"base_model": REF},
     "round.planned": {"base_model": REF},
     "update.submitted": {"base_model": "f" * 64},
     "model.published": {"model": REF},
-    "model.evaluated": {"model": "f" * 64},
+    "model.evaluated": {"model": "f" * 64, "users": (NAME,) * events.MAX_SITES},
+    "user.joined": REAL_USER | {"attempt": events.MAX_JOINS, "held_out": results.LARGEST_COUNT, "column": TEXT[:200]},
+    "user.evaluated": REAL_USER | {"model": "f" * 64, "score": SCORE, "alone": SCORE, "sums": REF},
     "evaluation.failed": {"model": "f" * 64},
     "round.closed": {"reason": "deadline"},
     "round.failed": {"code": "strategy_failed"},

@@ -33,7 +33,9 @@ def test_a_round_waits_for_a_connected_site_and_excuses_an_absent_one_only_with_
             round_.fold(stored)
             attendance.fold(stored.event.data)
 
-    dispatcher.open(RunDataset(classes=(), users=[{"user": site, "shard": None} for site in SITES], held_out=None))
+    dispatcher.read_users(
+        RunDataset(classes=(), users=[{"user": site, "shard": None} for site in SITES], held_out=None)
+    )
     publish(RoundStarted(run="a", round=1))
     publish(dispatcher.decide().planned(REF, NOW))
     publish(*dispatcher.decide().tasks)
