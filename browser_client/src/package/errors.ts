@@ -5,7 +5,7 @@ const RETRY_HINT = 'Check the connection, and try again.';
 /** The worker brings the hints for its own errors, so that a page need not load them. */
 const HINTS: Readonly<Record<string, string>> = {
   closed: 'Load the model again.',
-  content_policy: "Add the sources that the README of fedbus-client lists to the page's policy.",
+  content_policy: 'Allow the sources in the README of fedbus-client.',
   files: "Put the package's files beside client.js, or name their folder in `env.files`. Vite needs `optimizeDeps`.",
   local_network: "Allow the local network in the site's settings of the browser.",
   mixed_content: 'Serve it over HTTPS too.',

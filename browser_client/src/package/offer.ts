@@ -21,7 +21,7 @@ const RunLine = record({
   status: text(),
   helpers: optional(named(optional(SignedStatement))),
   artifacts: optional(Ref),
-  is_at_sites: withDefault(flag, false),
+  is_at_sites: optional(flag),
 });
 type RunLine = Checked<typeof RunLine>;
 /** The part of a manifest that gives the size of the download. */
@@ -62,10 +62,10 @@ export class Gateway {
     // Whatever answers at a wrong address does not get the token.
     const info = await this.#get('client.json', ClientInfo, '').catch((error) => this.#explainSilence(error));
     if (!info.protocols.includes(PROTOCOL_VERSION)) {
-      throw new FedbusError('version', `this package does not speak the protocol of fedbus ${info.version}`);
+      throw new FedbusError('version', `this package cannot train for fedbus ${info.version}`);
     }
     if (!info.origin_allowed) {
-      const hint = `Its operator allows it with FEDBUS_GATEWAY_ORIGINS=${origin}.`;
+      const hint = `Its operator must set FEDBUS_GATEWAY_ORIGINS=${origin}.`;
       throw new FedbusError('origin_refused', `the gateway does not accept pages of ${origin}`, hint);
     }
     const { role, run } = await this.#get('me', Me);
