@@ -250,7 +250,7 @@ def test_a_state_dict_crosses_both_ways_and_torch_is_seeded_also_on_a_late_impor
     with opened(setup, initial=tmp_path / "first.pt") as (learner, base):
         first, other, again = (learner.train(base, task(seed)).delta.tolist() for seed in (1, 2, 1))
     assert first == again != other
-    assert first[-1] == 1
+    assert first[-1] == 0, "num_batches_tracked keeps its first value"
     torch.save(torch.nn.Linear(1, 1), tmp_path / "whole.pt")
     with pytest.raises(OwnCodeError, match="not a state_dict"):
         run_of(setup, tmp_path / "whole.pt")
