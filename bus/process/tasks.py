@@ -29,6 +29,12 @@ async def background(work: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.T
             task = group.create_task(work)
             try:
                 yield task
+            except Exception:
+                # A task group that ends with an error drops a cancellation that comes while it waits for its tasks.
+                # A caller that handles the error would then run on for ever.
+                task.cancel()
+                await asyncio.wait([task])
+                raise
             finally:
                 task.cancel()
     except BaseExceptionGroup as failures:

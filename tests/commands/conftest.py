@@ -52,7 +52,11 @@ class Running:
         return await self.ended()
 
     async def ended(self, *, within_s: float = 30.0) -> int:
-        return await asyncio.wait_for(self.process.wait(), within_s)
+        try:
+            return await asyncio.wait_for(self.process.wait(), within_s)
+        except TimeoutError as error:
+            error.add_note(f"the command has not ended, and has said:\n{self.said}")
+            raise
 
 
 def write_own_modules(folder: Path) -> None:
