@@ -111,8 +111,8 @@ def _label(name: str, found: BySite, conflict: Note) -> schema.ClassLabel | sche
             conflict(f"only {site} names the class {listed(own)}")
         if rare[site] > 0:
             conflict(
-                f"{site} has {count_of(rare[site], 'example')} of classes that are too rare to name there; "
-                "it takes part only if the schema lists these classes"
+                f"{site} does not name the class of {count_of(rare[site], 'example')}, because it has too few of that "
+                "class; if no other site names it either, add it to the classes in the schema"
             )
     return schema.ClassLabel(name=name, classes=sorted_names(owners))
 
@@ -183,13 +183,16 @@ def _by_value(values: Mapping[str, str]) -> str:
 
 
 def _compare_means(name: str, found: BySite, conflict: Note) -> None:
-    """Name the sites at which a column is constant, and two whose means suggest other units."""
+    """Name the sites at which a column is constant at a value that is unusual elsewhere, and two with other units."""
     varying = {}
     for site, each in found.items():
         if len(each.sums) == 1 and each.sums[0].summed:
             mean, deviation = _moments(each.sums)
             if not deviation:
-                conflict(f"{name} is {mean:g} in {'nearly ' * (each.sums[0].summed < each.count)}all rows of {site}")
+                if any(_is_unusual(mean, other) for other in found.values()):
+                    conflict(
+                        f"{name} is {mean:g} in {'nearly ' * (each.sums[0].summed < each.count)}all rows of {site}"
+                    )
             elif mean > deviation / 2:
                 varying[site] = mean, deviation
     if varying:
@@ -197,6 +200,13 @@ def _compare_means(name: str, found: BySite, conflict: Note) -> None:
         (low, deviation), (high, _) = varying[small], varying[large]
         if high > max(_UNIT_FACTOR * low, low + 3 * deviation):
             conflict(f"{name} has the mean {low:.4g} at {small} and {high:.4g} at {large}; they may use other units")
+
+
+def _is_unusual(value: float, column: ColumnSummary) -> bool:
+    """Return whether a third or more of a site's rows must have other values, by Cantelli's inequality."""
+    mean, deviation = _moments(column.sums)
+    has_sums = any(each.summed for each in column.sums)
+    return has_sums and not math.isclose(mean, value) and 2 * (mean - value) ** 2 >= deviation**2
 
 
 def _owners(found: BySite, key: Callable[[str], str]) -> dict[str, set[str]]:

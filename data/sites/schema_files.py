@@ -33,7 +33,7 @@ def read_schema(path: Path) -> tuple[DatasetManifest, ExampleSchema | None]:
             )
         else:
             schema, fields = None, _table_fields(SchemaFile.model_validate_json(text))
-        return DatasetManifest(name="sites", licence="unknown", notice="", **fields), schema
+        return DatasetManifest(name="suggested", licence="unknown", notice="", **fields), schema
     except ValueError as error:
         reason = describe_error(error) if isinstance(error, ValidationError) else error
         raise PreparationError(f"{path} is not a schema: {reason}", hint=_HINT) from error

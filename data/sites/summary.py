@@ -59,7 +59,7 @@ class ColumnSummary(Frozen):
 
 
 class Summary(Frozen):
-    """All that a site tells about its data before a run. The classes of images are the column `label`."""
+    """All that a site sends about its data before a run. The classes of images are the column `label`."""
 
     version: Literal[1]
     data: Literal["table", "images", "running text", "prepared table"]

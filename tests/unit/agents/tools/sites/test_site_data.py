@@ -167,7 +167,7 @@ def test_a_column_that_is_left_out_is_neither_misspelt_nor_trained_on() -> None:
         ({"chol": patients().chol.astype(str) + " mmol/l"}, "mmol/l at bern; mg/dl at lyon", "other_unit"),
         ({"chol": ["high", "low"] * 100}, "words at bern; number at lyon", "unreadable_column"),
         ({"ill": [0, 2] * 100}, "only bern names the class '2'", "unknown_class"),
-        ({"ill": [0, 1] * 97 + [2] * 6}, "too rare to name", "unknown_class"),
+        ({"ill": [0, 1] * 97 + [2] * 6}, "bern does not name the class", "unknown_class"),
     ],
 )
 def test_conflicts_are_named_at_the_coordinator_and_at_the_site(
@@ -183,6 +183,11 @@ def test_conflicts_are_named_at_the_coordinator_and_at_the_site(
     with pytest.raises(SiteProblemError) as refused:
         read_examples(bern, code_run())
     assert (refused.value.problem, refused.value.column) == (problem, "chol" if "chol" in change else "")
+
+
+def test_a_value_that_most_rows_have_at_all_sites_is_no_conflict() -> None:
+    lyon = site("lyon", patients().assign(transfusions=[0] * 170 + [2, 3] * 15, implants=[0] * 197 + [4] * 3))
+    assert agree(lyon, site("bern", patients().assign(transfusions=0, implants=0))) == []
 
 
 def test_notations_and_spellings_of_sites_give_the_same_examples(caplog: pytest.LogCaptureFixture) -> None:
