@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import subprocess
+import sys
 import venv
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,6 +26,16 @@ def python_with(folder: Path, *patterns: str) -> Path:
     for path in (path for pattern in patterns for path in Path(np.__file__).parents[1].glob(pattern)):
         (packages / path.name).symlink_to(path)
     return folder / "bin" / "python"
+
+
+def python_from_pypi(folder: Path, *requirements: str | Path) -> Path:
+    """Return the interpreter of a new environment into which pip has installed these."""
+    python = python_with(folder)
+    pip = [sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile"]
+    # pip needs the machine's certificates instead of the single one of conftest.py.
+    variables = {name: value for name, value in os.environ.items() if name != "SSL_CERT_FILE"}
+    subprocess.run([*pip, *requirements], check=True, env=variables)
+    return python
 
 
 def run_of(setup: SiteSetup, initial: Path | None = None, **settings) -> SiteRun:

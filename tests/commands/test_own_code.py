@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import re
 
+import numpy as np
 import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted, UserJoined
+from tests.commands.conftest import ROOT
 from tests.commands.federation import STUDY, Federation, only
 from tests.commands.test_pages import reader, reading
 from tests.hub import hub_model
-from tests.own_code import python_with
+from tests.own_code import python_from_pypi, python_with
 
 
 def test_an_evaluation_gets_the_state_of_its_round(tmp_path):
@@ -41,6 +43,34 @@ async def test_changed_code_is_refused_and_the_right_code_trains_without_fedbus(
     *_, last = only(ModelEvaluated, await federation.until("heart"))
     assert last.updated.loss < last.base.loss
     assert await oslo.ended() == 0, oslo.said
+
+
+@pytest.mark.large
+async def test_a_run_that_stops_early_gives_a_site_its_last_and_its_best_model(shell):
+    federation = await Federation.of(shell, "lyon")
+    (shell.folder / "study.py").write_text(
+        f"{STUDY}\ndef train(p, t): return p + 1\ndef evaluate(p, t): return {{'loss': abs(p[0] - 2)}}\n"
+        "def save(arrays, folder): (folder / 'own.txt').write_text(str(arrays['intercept'][0]))"
+    )
+    lyon = await federation.join("lyon", "--code", "study.py", "--run", "heart")
+    await federation.start("heart", "--code", "study.py", "--rounds", "9", "--stop-after", "2")
+    assert await lyon.ended() == 0, lyon.said
+    for name, number in ("best", 2), ("model", 4):
+        folder = shell.folder / "lyon" / "heart" / name
+        assert np.fromfile(folder / "parameters.f32", "<f4").tolist() == [number] * 3
+        assert float((folder / "own.txt").read_text()) == number
+
+
+@pytest.mark.full
+def test_the_guide_trains_a_model_of_scikit_learn(tmp_path):
+    python = python_from_pypi(tmp_path / "env", "scikit-learn")
+    study, _, fitting = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/guides/own_code.md").read_text())
+    (tmp_path / "study.py").write_text(study + fitting)
+    sites = {name: tmp_path / f"{name}.csv" for name in ("lyon", "oslo")}
+    for path, x in zip(sites.values(), np.random.default_rng(0).normal(size=(2, 150, 2)), strict=True):
+        np.savetxt(path, np.c_[x, x.sum(axis=1) > 0], delimiter=",")
+    run = fedbus.simulate(code=str(tmp_path / "study.py"), python=python, sites=sites, rounds=3)
+    assert run.table("rounds")["accuracy"].iloc[-1] > 0.9
 
 
 @pytest.mark.full

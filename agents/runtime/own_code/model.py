@@ -75,7 +75,7 @@ def _read_arrays(path: Path) -> dict[str, Any]:
             with path.open("rb") as opened, np.load(opened) as file:
                 # Flower names the arrays of a list 0, 1 and so on.
                 return first_model({re.sub(r"^arr_(?=\d+$)", "", name): file[name] for name in file})
-        # This import teaches numpy bfloat16, whose kind is V.
+        # This import registers the type bfloat16 with numpy, under the kind V.
         import onnx  # noqa: F401
 
         # The format has no order, so the names decide, with 2 before 10.

@@ -115,7 +115,7 @@ def round_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
             for kind, score in (("by_user", answer.score), ("alone", answer.alone)):
                 if score and (value := score.metric.of(score)) is not None:
                     metrics[f"{score.metric.key}_{kind}/{user.user}"] = value
-    # MLflow rejects a name with @, as in top@5, and one that is no normal path.
+    # MLflow rejects a name with @, as in top@5, and one that is not a normalised path.
     metrics = {re.sub(r"/(?=[./]|$)", "_", name.replace("@", "_at_")): value for name, value in metrics.items()}
     classes = classes_table(view, [row.round]).rows
     for at, (_, written, _, *measured) in enumerate(classes if len(classes) <= MAX_CLASSES else ()):

@@ -18,8 +18,11 @@ from fedbus.agents.core.schemas.results import MAX_METRICS
 from fedbus.agents.runtime.own_code.process import TIME_LIMIT_S, CodeProcess
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source
 from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.artifacts.code_manifest import CodeTensor
+from fedbus.artifacts.manifest import TrainableTensor
 
 _LARGEST = float(np.finfo(np.float32).max)
+_COUNTER = (), "int64"
 log = logging.getLogger(__name__)
 
 
@@ -41,6 +44,10 @@ def check_options(setup: SiteSetup, process: CodeProcess) -> None:
             "--held-out has no effect, because your code reads the data and does not ask for it",
             hint='define load(path, held_out), or read context.node_config["held-out-path"] in a Flower app',
         )
+
+
+def _dtype(tensor: TrainableTensor) -> str:
+    return tensor.dtype if isinstance(tensor, CodeTensor) else "float32"
 
 
 class CodeLearner:
@@ -76,7 +83,7 @@ class CodeLearner:
                 sites=sorted(config.sites),
                 params=config.params,
                 shapes={tensor.name: tensor.shape for tensor in tensors},
-                dtypes={tensor.name: getattr(tensor, "dtype", "float32") for tensor in tensors},
+                dtypes={tensor.name: _dtype(tensor) for tensor in tensors},
             )
             if (parts := self._examples) is None:
                 check_options(setup, process)
@@ -132,7 +139,9 @@ class CodeLearner:
             delta -= parameters
         for tensor in self._run.manifest.trainable:
             # The batch norms of torch count their steps, and a thousand steps exceed the limit of an update's values.
-            if tensor.name.endswith("num_batches_tracked"):
+            # The arrays of Flower's NumPyClient have numbers as names.
+            name = tensor.name
+            if name.endswith("num_batches_tracked") or (name.isdigit() and (tensor.shape, _dtype(tensor)) == _COUNTER):
                 delta[tensor.span] = 0
         return Trained(delta, self.sizes[0] or reply["examples"], None if state is None else state.tobytes())
 

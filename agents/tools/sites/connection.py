@@ -65,7 +65,7 @@ class SiteGateway(Gateway):
             raise GatewayUnreachableError("this address has no fedbus gateway") from None
 
     async def post(self, kind: str, body: bytes) -> None:
-        """Send a JSON message until the gateway has it. An excuse that the gateway published first is no error."""
+        """Send a JSON message until the gateway has it. Ignore a conflict with the gateway's own excuse."""
         async with self._posting:
             _write(self._log, f"/site/{kind}", json.loads(body))
             try:

@@ -1,4 +1,4 @@
-"""Follow one run at a site: join it, train its tasks, score each of its models, and export the last one."""
+"""Follow one run at a site: join it, train its tasks, score each of its models, and export the result."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import TypeVar
@@ -35,7 +36,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.helper.gateway import HelperRefusedError
 from fedbus.agents.tools.sites.connection import SiteGateway, patiently
-from fedbus.agents.tools.sites.export import export_model
+from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.artifacts.code_manifest import parse_manifest
@@ -155,11 +156,9 @@ class FollowedRun:
         if (finished := self._finished) is not None and self.problem is None:
             log.info("%s: %s", self._run, ": ".join(filter(None, (finished.status, finished.reason))))
             if finished.rounds:
-                out = self._site.folder / self._run / "model"
-                await self._in_thread(
-                    "the export", lambda: export_model(self._events, self._file_of, participant.learner, out)
-                )
-                log.info("%s: the model is in %s", self._run, out)
+                export = partial(export_models, self._events, self._file_of, participant.learner, self._work.parent)
+                for number, out in (await self._in_thread("the export", export)).items():
+                    log.info("%s: the model of round %d is in %s", self._run, number, out)
             shutil.rmtree(self._work)
 
     def _open(self) -> Participant:

@@ -57,7 +57,11 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
         if config.has_stop_rule and "evaluate" not in functions:
             raise SettingsConflictError(f"stopping early needs scores, and {code} has no function evaluate")
         initial = request.source("initial")
-        manifest = write_initial(code, folder, initial=initial, python=python, seed=config.seed, params=config.params)
+        with listener.building() as stage:
+            stage("loading the first model")
+            manifest = write_initial(
+                code, folder, initial=initial, python=python, seed=config.seed, params=config.params
+            )
         sources = SiteSources(folder, manifest, fields, code, python)
     else:
         assert like is not None

@@ -257,5 +257,5 @@ def test_a_state_dict_crosses_both_ways_and_torch_is_seeded_also_on_a_late_impor
 
 
 def test_the_step_counter_of_a_batch_norm_is_no_part_of_an_update(study):
-    with opened(study("def initial(): return {'1.num_batches_tracked': 0, 'w': 0.0}")) as (learner, base):
-        assert learner.train(base, task()).delta.tolist() == [0, 1]
+    with opened(study("def initial(): return {'1.num_batches_tracked': 0, '4': 0, '5': 0.0}")) as (learner, base):
+        assert learner.train(base, task()).delta.tolist() == [0, 0, 1]

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from pathlib import Path
 
 import numpy as np
@@ -13,7 +10,7 @@ import pytest
 from benchmarks.peers.environments import PEERS
 from fedbus.agents.runtime.own_code.model import code_digest
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
-from tests.own_code import opened, python_with, task
+from tests.own_code import opened, python_from_pypi, python_with, task
 
 PROJECT = """
 [tool.flwr.app.components]
@@ -67,12 +64,7 @@ class Ward(NumPyClient):
 
 @pytest.fixture(scope="module")
 def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    python = python_with(tmp_path_factory.mktemp("flwr"))
-    pip = [sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile"]
-    # pip needs the machine's certificates instead of the single one of conftest.py.
-    variables = {name: value for name, value in os.environ.items() if name != "SSL_CERT_FILE"}
-    subprocess.run([*pip, "flwr", "-c", PEERS / "flower" / "requirements.txt"], check=True, env=variables)
-    return python
+    return python_from_pypi(tmp_path_factory.mktemp("flwr"), "flwr", "-c", PEERS / "flower" / "requirements.txt")
 
 
 def app_in(folder: Path, client: str) -> str:
