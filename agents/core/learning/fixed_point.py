@@ -13,8 +13,9 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
@@ -28,14 +29,14 @@ MAX_WEIGHT = 2**29
 """Largest weight of an update: the product with a 24-bit float32 mantissa is then exact in float64."""
 _SUM_LIMIT = 2.0**63
 """The magnitude of a sum must stay below this, so that it fits into an int64."""
-_BLOCK = 1 << 17
+_BLOCK = 1 << 18
 """Values processed at a time: few enough for the CPU's cache, and enough that threads rarely wait for each other."""
 _ROWS_VALUES = 1 << 16
 """Values of several small updates that are processed at a time, within the cache of one core."""
 _THREADS = min(4, os.cpu_count() or 1)
 """Maximum number of threads that add one large update."""
-_MIN_PARTS_PER_THREAD = 4
-"""With fewer parts per thread, starting the threads costs more than it saves."""
+_MIN_PARTS_PER_THREAD = 2
+"""With fewer parts per thread, waking the threads costs more than it saves."""
 _ROUNDER = 1.5 * 2.0**52
 """Adding this to a float64 between -2**51 and 2**51 rounds it to an integer, ties to even, in the lowest bits."""
 _ROUNDER_BITS = int(np.float64(_ROUNDER).view(np.int64))
@@ -89,7 +90,7 @@ class FixedPointSum:
         """
         # Raises the error for an invalid weight before anything is added.
         self._magnitude_of(0.0, weight)
-        results = _in_threads(lambda indices: self._add_parts(parts, indices, weight), len(parts))
+        results = self._add_in_threads(parts, weight)
         try:
             if failed := [(result.end, result.error) for result in results if result.error is not None]:
                 raise min(failed, key=lambda failure: failure[0])[1]
@@ -222,6 +223,18 @@ class FixedPointSum:
                 hint="limit the updates (--max-update-norm) or use smaller weights",
             )
 
+    @cached_property
+    def _pool(self) -> ThreadPoolExecutor:
+        """The threads that help the caller. They serve all updates, and end when the sum is deleted."""
+        return ThreadPoolExecutor(_THREADS - 1, "sum")
+
+    def _add_in_threads(self, parts: Sequence[UpdatePart], weight: int) -> list[_ThreadResult]:
+        """Add all parts, split among several threads if there are enough."""
+        threads = max(1, min(_THREADS, len(parts) // _MIN_PARTS_PER_THREAD))
+        own, *shares = (range(first, len(parts), threads) for first in range(threads))
+        others = [self._pool.submit(self._add_parts, parts, indices, weight) for indices in shares]
+        return [self._add_parts(parts, own, weight), *(each.result() for each in others)]
+
     def _add_parts(self, parts: Sequence[UpdatePart], indices: range, weight: int) -> _ThreadResult:
         """Add the parts at these indices, up to the first that is invalid.
 
@@ -284,15 +297,6 @@ class _ThreadResult(NamedTuple):
     end: int
     largest: float
     error: Exception | None
-
-
-def _in_threads(work: Callable[[range], _ThreadResult], parts: int) -> list[_ThreadResult]:
-    """Call ``work`` for the indices of all parts, split among several threads if there are enough."""
-    threads = min(_THREADS, parts // _MIN_PARTS_PER_THREAD)
-    if threads < 2:
-        return [work(range(parts))]
-    with ThreadPoolExecutor(threads, "sum") as pool:
-        return list(pool.map(work, [range(first, parts, threads) for first in range(threads)]))
 
 
 def _aligned(rows: int, columns: int) -> NDArray[np.float64]:
