@@ -305,6 +305,8 @@ def _reading_code(schema: TableSchema, packages: list[str]) -> str:
         encode += """
     if column["type"] == "category":
         names = column["categories"]
+        if cell not in names:
+            cell = next((name for name in names if name.casefold().rstrip(".") == cell.casefold().rstrip(".")), cell)
         return [cell == name for name in names] + [cell.lower() not in GAPS and cell not in names]"""
     if _has(schema, NumberColumn, DateColumn, YesNoColumn):
         encode += """
@@ -321,13 +323,15 @@ def _reading_code(schema: TableSchema, packages: list[str]) -> str:
         date = pandas.to_datetime(cell, dayfirst=not cell[:4].isdigit(){day_first})
         return [(date - pandas.Timestamp(column["first"])) / pandas.Timedelta(days=1)]"""
     if _has(schema, NumberColumn):
-        plain = 'replace(".", "").replace(",", ".")' if schema.decimal == "," else 'replace(",", "")'
+        thousands, point = (r"\.", '.replace(",", ".")') if schema.decimal == "," else (",", "")
         if any(isinstance(column, NumberColumn) and column.unit for column in schema.columns):
             encode += """
     cell = cell.replace(column.get("unit", ""), "")"""
-        encode += f"""
-    return [float(cell.{plain}.strip("%€$£ "))]"""
-    return f"""import csv, json
+        # Only signs before three digits are removed, so 72,5 in the wrong notation does not become 725.
+        encode += rf"""
+    cell = re.sub(r"{thousands}(?=(\d\d,)*\d{{3}}(?!\d))", "", cell)  # separators of thousands
+    return [float(cell{point}.strip("%€$£ "))]"""
+    return f"""import csv, json{", re" * _has(schema, NumberColumn)}
 import {", ".join(packages)}
 
 GAPS = {_GAPS}

@@ -9,8 +9,10 @@ import os
 import re
 import signal
 import struct
+import sys
 from collections.abc import AsyncIterator
 from itertools import cycle
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import numpy as np
@@ -132,6 +134,36 @@ async def test_four_tables_give_each_site_a_model_and_nothing_of_their_rows_leav
         assert not re.search(rb'"(labels|predictions|losses)":\s*\[\s*[^\]\s]', everything)
     numbers = set(re.findall(rb"\d+\.\d+", b"".join(messages)))
     assert not numbers & {str(value).encode() for value in (*rows.age, *rows.pressure)}
+
+
+@pytest.mark.large
+async def test_the_exported_program_reads_rows_as_its_site_writes_them(shell: Shell) -> None:
+    federation, rows = await Federation.of(shell, *SITES[:3]), patients(0)
+
+    def write(site: str, path: Path) -> None:
+        if site == "bern":
+            other = rows.assign(ward=rows.ward.str.upper()).rename(columns=str.title)
+            other.round(1).to_csv(path, sep=";", decimal=",", index=False)
+        else:
+            rows.round(1).to_csv(path, index=False)
+
+    async def predicted(site: str) -> str:
+        model = shell.folder / site / "heart" / "model"
+        write(site, model / "rows.csv")
+        program = re.search(r"(?s)```python\n(.*?)```", (model / "README.md").read_text())[1]
+        running = await shell.start_program(
+            sys.executable, "-c", f"import os; os.chdir({str(model)!r})\n{program}\nprint(logits)"
+        )
+        assert await running.ended() == 0, running.said
+        return running.said
+
+    for site in federation.tokens:
+        write(site, shell.folder / f"{site}.csv")
+    await federation.join_all("--run", "heart")
+    await shell.run("site", "schema", "--label", "ill")
+    await federation.start("heart", "--like", "schema.json", "--rounds", "1")
+    assert [await site.ended() for site in federation.sites.values()] == [0] * 3
+    assert await predicted("bern") == await predicted("lyon")
 
 
 def predictions(model, table: pd.DataFrame) -> np.ndarray:

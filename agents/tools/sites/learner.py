@@ -80,6 +80,11 @@ class SiteRun:
     file_of: Callable[[Ref], Path]
     check: Callable[[], None] = lambda: None
 
+    @property
+    def own_schema(self) -> Path:
+        """The file with the run's schema in the notation of the site's table, once fedbus has read that table."""
+        return self.folder / "own-schema.json"
+
 
 @dataclass(frozen=True)
 class LocalTask:

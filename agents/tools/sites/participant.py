@@ -39,7 +39,7 @@ class Participant:
     """A site in a run. It keeps its state in the run's folder, so a restarted site continues with the same results."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun, learner: Learner) -> None:
-        self._setup, self._run, self.learner = setup, run, learner
+        self._setup, self.run, self.learner = setup, run, learner
         self._trains_alone = not run.started.config.skip_alone
         self._scored = 0
         """The round of the latest evaluation. Later ones still need their states."""
@@ -48,14 +48,14 @@ class Participant:
     def joined(self) -> UserJoined:
         """The event with which the site accepts the run."""
         examples, held_out = self.learner.sizes
-        return UserJoined(run=self._run.started.run, user=self._run.site, examples=examples, held_out=held_out)
+        return UserJoined(run=self.run.started.run, user=self.run.site, examples=examples, held_out=held_out)
 
     def parameters(self, model: Ref) -> Vector:
         """Return the values of a model, without reading them into memory."""
-        return np.memmap(self._run.file_of(model), "<f4", "r")
+        return np.memmap(self.run.file_of(model), "<f4", "r")
 
     def _states_until(self, last: int) -> list[Path]:
-        states = {int(path.suffix[1:]): path for path in self._run.folder.glob("state.*")}
+        states = {int(path.suffix[1:]): path for path in self.run.folder.glob("state.*")}
         return [states[number] for number in sorted(states) if number <= last]
 
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
@@ -63,7 +63,7 @@ class Participant:
         began, base = time.monotonic(), self.parameters(spec.base_model)
         # Only a control variate goes to the server, whose strategy needs it.
         earlier = self._states_until(task.round - 1)
-        state = self._run.file_of(task.state) if task.state else earlier.pop() if earlier else None
+        state = self.run.file_of(task.state) if task.state else earlier.pop() if earlier else None
         control = self.parameters(spec.control)[: len(base)] if spec.control else None
         local, fetched = (
             LocalTask(spec, task.seed, check, state.read_bytes() if state else None, control),
@@ -76,7 +76,7 @@ class Participant:
                 f"the parameters have a NaN or an infinity after the training of round {task.round}",
                 hint="look for gaps or huge values in the data, or ask the coordinator for a lower learning rate",
             )
-        if largest > (bound := value_bound(self._run.started.config.selected_users, MAX_WEIGHT)):
+        if largest > (bound := value_bound(self.run.started.config.selected_users, MAX_WEIGHT)):
             raise SiteProblemError(
                 "too_large",
                 f"round {task.round} has changed a parameter by {largest:.4g}, and the run takes up to {bound:.4g}",
@@ -96,14 +96,14 @@ class Participant:
         if spec.has_control:
             return TaskResult(trained.delta, metrics, np.frombuffer(trained.state or local.state or b"", "<f4"))
         if trained.state is not None:
-            write_atomically(self._run.folder / f"state.{task.round}", trained.state)
+            write_atomically(self.run.folder / f"state.{task.round}", trained.state)
         for path in self._states_until(min(task.round - 1, self._scored))[:-1]:
             path.unlink()
         return TaskResult(trained.delta, metrics)
 
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
         """Measure the model of a round, and one that the site has trained alone for as many rounds."""
-        event = UserEvaluated(run=self._run.started.run, round=number, user=self._run.site, model=model.sha256)
+        event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         self._scored = number
         state = states[-1].read_bytes() if (states := self._states_until(number)) else None
         sums = self.learner.evaluate(self.parameters(model), replace(self._own_task(number, check), state=state))
@@ -118,22 +118,22 @@ class Participant:
         return Measured(SiteEvaluation(event=event, sums=sums), score, alone)
 
     def _score(self, sums: UserSums) -> Score:
-        return score_of_sums(self._run.started.config, self._run.dataset.classes, sums)
+        return score_of_sums(self.run.started.config, self.run.dataset.classes, sums)
 
     def _own_task(self, number: int, check: Callable[[], None]) -> LocalTask:
         """Return a task with the seed and the settings of a round, but without the methods that need other sites."""
-        started, since = self._run.started, round_since_origin(self._run.started, number)
+        started, since = self.run.started, round_since_origin(self.run.started, number)
         spec = round_spec(started, number, started.base_model, learning_rate_of(started.config, max(1, since)))
         spec = spec.model_copy(update={"has_control": False, "proximal": 0.0})
-        return LocalTask(spec, derived_seed(started.config.seed, self._run.site, since), check)
+        return LocalTask(spec, derived_seed(started.config.seed, self.run.site, since), check)
 
     def _alone(self, number: int, check: Callable[[], None]) -> Score | None:
-        path, done, state = self._run.folder / "alone.npz", 0, b""
+        path, done, state = self.run.folder / "alone.npz", 0, b""
         if path.exists():
             with np.load(path) as saved:
                 done, parameters, state = int(saved["round"]), saved["parameters"], saved["state"].tobytes()
         else:
-            parameters = self.parameters(self._run.started.base_model)
+            parameters = self.parameters(self.run.started.base_model)
         try:
             for missing in range(done + 1, number + 1):
                 trained = self.learner.train(parameters, replace(self._own_task(missing, check), state=state or None))

@@ -135,7 +135,8 @@ async def serve_site(
             return
         except (HelperRefusedError, GatewayRefusedError) as error:
             if "token" in error.message:
-                hint = "copy the whole token again, or ask the coordinator for a new one: fedbus site invite NAME"
+                hint = "copy the whole token again, or " * ("revoked" not in error.message)
+                hint += "ask the coordinator for a new one: fedbus site invite NAME"
             else:
                 hint = error.hint or "check the address, and that the coordinator has this version of fedbus"
             raise GatewayRefusedError(error.message, hint=hint) from None

@@ -20,6 +20,7 @@ from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSet
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import form_of, input_of
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.files import write_atomically
 from fedbus.data import errors
 from fedbus.data.class_names import as_classes
 from fedbus.data.dataset import Dataset
@@ -35,7 +36,7 @@ from fedbus.data.sites.source import SitePart, SiteSource, open_source
 from fedbus.data.sites.summary import Summary, summarise
 from fedbus.data.tables.content import READABLE_SHARE, read_as
 from fedbus.data.tables.notation import Notation, find_notation, units_in
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, QuantityLabel, TableSchema, schema_file
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.tokens import open_tokenizer
@@ -52,6 +53,9 @@ def summary_of(setup: SiteSetup) -> bytes:
     """Return the counts and sums of the training data as readable JSON. Raise SiteProblemError if there are none."""
     with _opened(setup) as (source, _):
         summary = summarise(source, setup.min_count)
+        if summary.data == "images" and not summary.columns[0].count:
+            hint = "name a folder that has a folder for each class, or label them first: fedbus data labels run"
+            raise errors.PreparationError(f"the images in {setup.data} have no labels", hint=hint)
     head = summary.model_dump_json(indent=1, exclude_unset=True, exclude={"columns"}).removesuffix("\n}")
     columns = ",\n  ".join(column.model_dump_json(exclude_unset=True) for column in summary.columns)
     content = f'{head},\n "columns": [\n  {columns}\n ]\n}}'.encode()
@@ -121,6 +125,7 @@ class _Encoder:
         self._setup, self._run, self._note = setup, run, note
         self._graph = run.manifest if isinstance(run.manifest, ArtifactManifest) else None
         self._target: Target | None = None
+        self._has_own_schema = False
         # A part alone may not show how the site writes numbers and dates.
         data = source.data
         self._notation = find_notation(data, data.columns) if isinstance(data, Table) else Notation()
@@ -187,7 +192,7 @@ class _Encoder:
 
     def _rows(self, table: Table, schema: TableSchema) -> Examples:
         names = [*(column.name for column in schema.columns), schema.label.name]
-        table = self._with(table, names)
+        headers, table = [*table.columns], self._with(table, names)
         notation = find_notation(table, names, usual=self._notation)
         for column in (*schema.columns, schema.label):
             self._run.check()
@@ -209,8 +214,18 @@ class _Encoder:
                     )
                     raise SiteProblemError("unreadable_column", message, hint=_SCHEMA_HINT, column=name)
         schema, scaling = schema.model_copy(update=notation._asdict()), self._run.dataset.scaling
+        if not self._has_own_schema:
+            self._write_own_schema(schema, dict(zip(table.columns, headers, strict=False)))
         examples = vectors_like(table, schema, SourceOptions(), skip_unknown=False, note=self._note)
         return standardise([examples], scaling)[0] if scaling else examples
+
+    def _write_own_schema(self, schema: TableSchema, headers: Mapping[str, str]) -> None:
+        """Save the schema with the site's own headers, so that its export reads rows like those of its training."""
+        columns = tuple(it.model_copy(update={"name": headers.get(it.name, it.name)}) for it in schema.columns)
+        own, scaling = schema.model_copy(update={"columns": columns}), self._run.dataset.scaling
+        scaling = scaling and scaling.model_copy(update={"columns": own.value_names})
+        write_atomically(self._run.own_schema, schema_file(own, scaling).to_json())
+        self._has_own_schema = True
 
     def _images(self, images: list[ImageSource], target: Target) -> Examples:
         # Decoding takes long, so the classes are checked first.
