@@ -40,7 +40,8 @@ def merge(summaries: Mapping[str, Summary], label: str | None, conflict: Note) -
     kind = mode(each.data for each in summaries.values())
     sites = {site: each for site, each in summaries.items() if each.data == kind}
     if len(sites) < len(summaries):
-        conflict(f"the data differ: {_by_value({site: it.data for site, it in summaries.items()})}; {kind} counts")
+        kinds = _by_value({site: it.data.replace("table", "rows") for site, it in summaries.items()})
+        conflict(f"the data differ: {kinds}; the schema fits only {listed(sites)}")
     by_key = defaultdict[str, dict[str, ColumnSummary]](dict)
     for site, summary in sites.items():
         keys = Counter(folded(column.name) for column in summary.columns)
@@ -109,6 +110,8 @@ def _label(name: str, found: BySite, conflict: Note) -> schema.ClassLabel | sche
     for site in found:
         if len(found) > 1 and (own := [quoted(word) for word, sites in owners.items() if sites == {site}]):
             conflict(f"only {site} names the class {listed(own)}")
+        if lacking := [quoted(word) for word, sites in owners.items() if len(sites) > 1 and site not in sites]:
+            conflict(f"{site} has few or no examples of the class {listed(lacking)}, so its scores hardly test that")
         if rare[site] > 0:
             conflict(
                 f"{site} does not name the class of {count_of(rare[site], 'example')}, because it has too few of that "

@@ -45,6 +45,8 @@ async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser
     await expect(page.locator(".heading")).to_contain_text("round 3 waits for lyon, oslo, porto")
     await expect(lyon.locator(".chip")).to_have_text(["connected", "training"])
     await expect(porto.locator(".chip")).to_have_text(["away", "update awaited"])
+    await shell.run("site", "revoke", "porto")
+    await expect(porto).to_contain_text("fedbus site invite porto")
     await expect(oslo).to_contain_text("Its code raised an error.")
     await expect(bern).to_contain_text("120 training examples, 30 held out")
     await page.get_by_label("Time of the run").press("Home")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from fedbus.agents.core.schemas.events import ModelPublished
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation
 
@@ -19,6 +20,14 @@ async def test_a_run_names_its_absent_site_and_the_way_on(shell: Shell) -> None:
     await shell.run(*cancel.split()[1:])
     await shell.run(*again.split()[1:], "--name", "again")
     assert "2 of 2 updates" in await shell.run("watch", "again")
+
+    (shell.folder / "hold-bern-2").touch()
+    bern = await federation.join("bern", *code)
+    await federation.start("left", *code, "--rounds", "3", "--learning-rate", "1", "--learning-rate-decay", "0.5")
+    await federation.until("left", ModelPublished)
+    await bern.stop()
+    await (await shell.start("watch", "left")).says("--sites lyon,oslo --start-round --rounds 2 --learning-rate 0.5")
+    await shell.run("run", "start", "--from", "left", "--sites", "lyon,oslo", "--rounds", "2", "--learning-rate", "0.5")
 
     options = ("--rounds", "1", "--quorum", "0.6", "--deadline", "1", "--masked", "--min-users", "2")
     await federation.start("excuses", *code, *options)

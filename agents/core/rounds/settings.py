@@ -232,9 +232,10 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
     )
     if needs_sgd and (optimizer.kind != "sgd" or optimizer.proximal):
         found = "a proximal term" if optimizer.kind == "sgd" else f"the optimizer {optimizer.kind}"
+        data = "schema.json" if config.sites else "DATASET"
         raise SettingsConflictError(
             f"the run's methods need a model with plain SGD, and {manifest.name} was built with {found}",
-            hint="build one: fedbus artifacts build --data DATASET --optimizer sgd -o DIR. Then pass "
+            hint=f"build one: fedbus artifacts build --data {data} --optimizer sgd -o DIR. Then pass "
             "`sources.artifacts=DIR`",
         )
     if config.strategy == Whitened.NAME:

@@ -278,7 +278,9 @@ def score_in_words(model: RunModel) -> str:
         if model.result is not None:
             score += f" It has {quality(model.result)} on {REPORT_HALF}."
         best = "the base model" if model.best.round == 0 else f"the one after {model.best.name}"
-        return f"{score} The best model of this run is {best}, with {quality(model.best.score)}."
+        seems_better = criterion.merit(model.score) > criterion.merit(model.best.score)
+        note = " It was selected on one half of these examples." * seems_better
+        return f"{score} The best model of this run is {best}, with {quality(model.best.score)}.{note}"
     if model.best.halves:
         return (
             f"{score} This is the best model of its run. It was selected on one half of these examples, and has "

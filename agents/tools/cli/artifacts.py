@@ -269,7 +269,7 @@ def _describe_batch_norms(manifest: ArtifactManifest) -> str:
 
 def _labels_row(model: ModelFacts) -> dict[str, str]:
     if quantity_in(model):
-        return {"estimates": f"a quantity, in the training data from {model.classes[0]} to {model.classes[-1]}"}
+        return {"estimates": f"a quantity, for labels from {model.classes[0]} to {model.classes[-1]}"}
     return {"classes": f"{len(model.classes)}: {first_of(model.classes, 5)}"}
 
 

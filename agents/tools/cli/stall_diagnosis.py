@@ -17,7 +17,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.rounds.plan import quorum_of
+from fedbus.agents.core.rounds.plan import learning_rate_of, quorum_of
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import Heartbeat, Progress, RunFinished, RunStarted
@@ -233,6 +233,10 @@ class StallDiagnosis:
             lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
         elif lines and others:
             again = f"fedbus run start --from {view.run} --sites {','.join(others)} --start-round"
+            config, done = view.started.config, sum(each.published_at is not None for each in view.rounds.values())
+            if 0 < done < config.rounds:
+                # A new run would begin again with the first, higher rate.
+                again += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
             lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
         return lines
 

@@ -293,7 +293,7 @@ export function useCriterion(
     <select aria-label="Metric" value={criterion} onChange={(event) => setChosen(event.currentTarget.value)}>
       {criteria.map((each) => (
         <option key={each} value={each}>
-          {capital(metricBy(each, DEFAULT_KIND).name)}
+          {capital(metricBy(each, views.length === 1 ? views[0]!.kind : DEFAULT_KIND).name)}
         </option>
       ))}
     </select>

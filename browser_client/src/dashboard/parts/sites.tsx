@@ -136,6 +136,12 @@ function Site(props: SiteProps): JSX.Element {
           <ExternalText>{asSentence(problem || note!)}</ExternalText>
         </p>
       )}
+      {owed && !isExcused && connection === 'revoked' && (
+        <p class="lead">
+          <code>fedbus site invite {user}</code> lets it in again. <code>fedbus watch {name}</code> shows how to go on
+          without it.
+        </p>
+      )}
       <SiteScores {...props} />
     </li>
   );

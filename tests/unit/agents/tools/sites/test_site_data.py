@@ -190,6 +190,18 @@ def test_a_value_that_most_rows_have_at_all_sites_is_no_conflict() -> None:
     assert agree(lyon, site("bern", patients().assign(transfusions=0, implants=0))) == []
 
 
+def test_a_site_that_lacks_a_class_of_the_others_is_named() -> None:
+    (conflict,) = agree(site("lyon", patients()), site("oslo", patients()), site("bern", patients().assign(ill=0)))
+    assert conflict.startswith("bern has few or no examples of the class '1'")
+
+
+def test_photos_without_labels_are_refused_before_the_site_joins(tmp_path: Path) -> None:
+    for index in range(6):
+        Image.new("RGB", (32, 32), (index, 0, 0)).save(tmp_path / f"{index}.png")
+    with pytest.raises(SiteProblemError, match="have no labels"):
+        summary_of(SiteSetup(tmp_path))
+
+
 def test_notations_and_spellings_of_sites_give_the_same_examples(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     rows = patients().assign(smokes=["yes", "no"] * 100)
