@@ -25,7 +25,7 @@ COMMAND_NOTE = "fedbus clients"
 Role = Literal["watch", "train", "admin"]
 """Roles of join tokens at the gateway. They are independent of the roles that log in to the broker."""
 TokenRole = Literal[Role, "help", "site"]
-"""``help`` is for a helper of protected runs, ``site`` for an invited site. They include no role, and none them."""
+"""``help`` is for a helper of protected runs, ``site`` for an invited site. Both stand outside the order of roles."""
 ROLES_FOR_ONE_RUN: tuple[Role, ...] = ("watch", "train")
 TokenId = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{12}$")]
 
