@@ -32,13 +32,22 @@ async def background(work: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.T
             except Exception:
                 # A task group that ends with an error drops a cancellation that comes while it waits for its tasks.
                 # A caller that handles the error would then run on for ever.
-                task.cancel()
-                await asyncio.wait([task])
+                await _end(task)
                 raise
             finally:
                 task.cancel()
     except BaseExceptionGroup as failures:
         raise_first(failures)
+
+
+async def _end(task: asyncio.Task[None]) -> None:
+    """Cancel a task of a group, and wait for it. Ignore the cancellation by which the group reports its failure."""
+    task.cancel()
+    try:
+        await asyncio.wait([task])
+    except asyncio.CancelledError:
+        if not task.done() or task.cancelled() or task.exception() is None:
+            raise
 
 
 async def gather_or_cancel(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
