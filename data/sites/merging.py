@@ -191,12 +191,9 @@ def _compare_means(name: str, found: BySite, conflict: Note) -> None:
     for site, each in found.items():
         if len(each.sums) == 1 and each.sums[0].summed:
             mean, deviation = _moments(each.sums)
-            if not deviation:
-                if any(_is_unusual(mean, other) for other in found.values()):
-                    conflict(
-                        f"{name} is {mean:g} in {'nearly ' * (each.sums[0].summed < each.count)}all rows of {site}"
-                    )
-            elif mean > deviation / 2:
+            if not deviation and any(_is_unusual(mean, other) for other in found.values()):
+                conflict(f"{name} is {mean:g} in {'nearly ' * (each.sums[0].summed < each.count)}all rows of {site}")
+            elif deviation and mean > deviation / 2:
                 varying[site] = mean, deviation
     if varying:
         small, large = min(varying, key=varying.__getitem__), max(varying, key=varying.__getitem__)

@@ -55,7 +55,7 @@ class Running:
         try:
             return await asyncio.wait_for(self.process.wait(), within_s)
         except TimeoutError as error:
-            error.add_note(f"the command has not ended, and has said:\n{self.said}")
+            error.add_note(f"the command is still running. Its output:\n{self.said}")
             raise
 
 

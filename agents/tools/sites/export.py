@@ -17,15 +17,15 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.data.tables.schema import SchemaFile
 
 
-def export_models(events: EventLog, run: SiteRun, learner: Learner, folder: Path) -> dict[int, Path]:
+def export_models(events: EventLog, run: SiteRun, learner: Learner) -> dict[int, Path]:
     """Write a run's last model into ``model``, and a better one of an earlier round into ``best``.
 
-    Call it outside of an event loop. It returns the folders by round.
+    Call it outside of an event loop. It returns the folders by round, which stand beside ``run.folder``.
 
     Raises:
         ExportFolderError: a folder has other files than an earlier export.
     """
-    started, manifest = run.started, run.manifest
+    started, manifest, folder = run.started, run.manifest, run.folder.parent
     own = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
     roles = whole_model_roles(manifest) if isinstance(manifest, ArtifactManifest) else ()
     shared = (started.artifacts, started.dataset, *(manifest.files[role].ref for role in roles))

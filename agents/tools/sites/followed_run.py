@@ -156,7 +156,7 @@ class FollowedRun:
         if (finished := self._finished) is not None and self.problem is None:
             log.info("%s: %s", self._run, ": ".join(filter(None, (finished.status, finished.reason))))
             if finished.rounds:
-                export = partial(export_models, self._events, participant.run, participant.learner, self._work.parent)
+                export = partial(export_models, self._events, participant.run, participant.learner)
                 for number, out in (await self._in_thread("the export", export)).items():
                     log.info("%s: the model of round %d is in %s", self._run, number, out)
             shutil.rmtree(self._work)
