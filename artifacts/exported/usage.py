@@ -36,6 +36,8 @@ _EXAMPLE_TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we mee
 _GAPS = ["", "-", "?", "na", "n/a", "nan", "null"]
 """Common marks of missing cells. Rare ones would make the program longer."""
 _YES_WORDS = ["1", *sorted(YES)]
+_GROUPS = r"(?:\d\d,)*\d{3}(?!\d)"
+"""Matches what follows a separator of thousands, also in Indian numbers such as 1,23,456."""
 
 
 def usage_section(
@@ -300,7 +302,7 @@ This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {" 
 
 def _reading_code(schema: TableSchema, packages: list[str]) -> str:
     """Return a program that reads the rows into `examples`. It handles only the types of columns that the table has."""
-    encode = ""
+    encode = notation = ""
     if _has(schema, CategoryColumn):
         encode += """
     if column["type"] == "category":
@@ -323,14 +325,19 @@ def _reading_code(schema: TableSchema, packages: list[str]) -> str:
         date = pandas.to_datetime(cell, dayfirst=not cell[:4].isdigit(){day_first})
         return [(date - pandas.Timestamp(column["first"])) / pandas.Timedelta(days=1)]"""
     if _has(schema, NumberColumn):
-        thousands, point = (r"\.", '.replace(",", ".")') if schema.decimal == "," else (",", "")
+        # New rows can come from another program than those of the training. The sort keeps the schema's sign in a tie.
+        notation = rf"""
+# Find the decimal sign from the signs that cannot separate thousands.
+numbers = " ".join(row[column["name"]] for row in rows for column in columns if column["type"] == "number")
+signs = re.findall(r"(?<=\b0)[.,]|[.,](?=\d)(?!{_GROUPS})", numbers)
+decimal, thousands = sorted("{",." if schema.decimal == "," else ".,"}", key=signs.count, reverse=True)"""
         if any(isinstance(column, NumberColumn) and column.unit for column in schema.columns):
             encode += """
     cell = cell.replace(column.get("unit", ""), "")"""
         # Only signs before three digits are removed, so 72,5 in the wrong notation does not become 725.
         encode += rf"""
-    cell = re.sub(r"{thousands}(?=(\d\d,)*\d{{3}}(?!\d))", "", cell)  # separators of thousands
-    return [float(cell{point}.strip("%€$£ "))]"""
+    cell = re.sub(re.escape(thousands) + r"(?={_GROUPS})", "", cell)
+    return [float(cell.replace(decimal, ".").strip("%€$£ "))]"""
     return f"""import csv, json{", re" * _has(schema, NumberColumn)}
 import {", ".join(packages)}
 
@@ -343,7 +350,7 @@ with open("{SCHEMA_NAME}", encoding="utf-8") as file:
 with open("{ROWS}", encoding="utf-8-sig", newline="") as file:
     separator = max(",;\\t", key=file.readline().count)
     file.seek(0)
-    rows = list(csv.DictReader(file, delimiter=separator))
+    rows = list(csv.DictReader(file, delimiter=separator)){notation}
 examples = []
 for number, row in enumerate(rows, 2):
     values = {{column["name"]: encode(column, row[column["name"]].strip()) for column in columns}}

@@ -143,6 +143,32 @@ def test_the_program_predicts_only_for_rows_without_gaps_that_the_schema_does_no
     assert output_of(card) == ["row 2 is left out: no value in the column dose", "[]"]
 
 
+@pytest.mark.parametrize(
+    ("decimal", "cells", "numbers"),
+    [
+        (",", ["9.755", "61.68", "1,234.5"], [9.755, 61.68, 1234.5]),
+        (",", ["9.755", "0.125"], [9.755, 0.125]),
+        (",", ["9.755", "61,68", "1.000,5"], [9755, 61.68, 1000.5]),
+        (",", ["9.755", "61"], [9755, 61]),
+        (".", ["9,755", "61,68"], [9.755, 61.68]),
+        (".", ["9,755", "1,23,456", "1.500"], [9755, 123456, 1.5]),
+    ],
+)
+def test_the_program_takes_the_decimal_sign_from_the_new_rows_and_else_from_the_schema(
+    decimal: str, cells: list[str], numbers: list[float], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    column = NumberColumn(name="radius", low=0, high=9)
+    schema = TableSchema(columns=(column,), label=ClassLabel(name="ill", classes=CLASSES), decimal=decimal)
+    spec = VectorSpec(architecture="Linear", values=1, classes=CLASSES, parameters_total=1, licence="MIT")
+    manifest = load_manifest(DEFAULT_ARTIFACTS, verify=False).model_copy(update={"model": spec})
+    (tmp_path / SCHEMA_NAME).write_text(schema.model_dump_json())
+    (tmp_path / ROWS).write_text("radius;seen\n" + "".join(f"{cell};1.2.2024\n" for cell in cells))
+    (program,) = re.findall(r"(?s)```python\n(.*?)```", usage_section(manifest, pretrained=False, table=schema))
+    exec(program, names := {})
+    assert names["examples"][:, 0] == pytest.approx(numbers)
+
+
 def test_names_of_columns_cannot_end_the_code_block_of_the_example() -> None:
     column = NumberColumn(name="a\n````\n<script>", low=0, high=3)
     schema = TableSchema(columns=(column,), label=ClassLabel(name="ill", classes=CLASSES))
