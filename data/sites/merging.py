@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from statistics import median, median_low, mode
 
 import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.class_names import lookup_key, sorted_names
@@ -30,6 +31,8 @@ BySite = Mapping[str, ColumnSummary]
 """One column, as each site describes it."""
 _UNIT_FACTOR = 2
 """Ratio of two means that suggests other units. A kilogram has 2.2 pounds."""
+_FEWEST_FOR_SCALE = 10
+"""Fewest numbers whose mean and deviation can show another unit."""
 _LEVEL_REACH = 20
 """Deviations between the mean of a quantity and its outermost levels."""
 _FREE_TEXT = "free text"
@@ -114,8 +117,8 @@ def _label(name: str, found: BySite, conflict: Note) -> schema.ClassLabel | sche
             conflict(f"{site} has few or no examples of the class {listed(lacking)}, so its scores hardly test that")
         if rare[site] > 0:
             conflict(
-                f"{site} does not name the class of {count_of(rare[site], 'example')}, because it has too few of that "
-                "class; if no other site names it either, add it to the classes in the schema"
+                f"{site} does not name the class of up to {count_of(rare[site], 'example')}, because it has too few "
+                "of that class; if no other site names it either, add it to the classes in the schema"
             )
     return schema.ClassLabel(name=name, classes=sorted_names(owners))
 
@@ -198,8 +201,25 @@ def _compare_means(name: str, found: BySite, conflict: Note) -> None:
     if varying:
         small, large = min(varying, key=varying.__getitem__), max(varying, key=varying.__getitem__)
         (low, deviation), (high, _) = varying[small], varying[large]
-        if high > max(_UNIT_FACTOR * low, low + 3 * deviation):
+        if _are_far_apart(low, high, deviation):
             conflict(f"{name} has the mean {low:.4g} at {small} and {high:.4g} at {large}; they may use other units")
+
+
+def _are_far_apart(low: float, high: float, deviation: float) -> bool:
+    return high > max(_UNIT_FACTOR * low, low + 3 * deviation)
+
+
+def has_other_scale(numbers: NDArray[np.floating], column: schema.NumberColumn | schema.QuantityLabel) -> bool:
+    """Return whether a site's numbers are those of the schema times a factor, as after a change of unit.
+
+    A unit changes mean and deviation alike. Other patients, such as children, seldom do that.
+    """
+    numbers = numbers[~np.isnan(numbers)].astype(np.float64)
+    usual, spread = (column.low + column.high) / 2, (column.high - column.low) / (2 * schema.SPREAD)
+    if len(numbers) < _FEWEST_FOR_SCALE or (mean := float(numbers.mean())) <= 0 or not 0 < spread < 2 * usual:
+        return False
+    is_proportional = 1 / _UNIT_FACTOR < float(numbers.std()) / spread / (mean / usual) < _UNIT_FACTOR
+    return is_proportional and _are_far_apart(min(mean, usual), max(mean, usual), spread)
 
 
 def _is_unusual(value: float, column: ColumnSummary) -> bool:

@@ -160,16 +160,29 @@ def _column(table: Table, name: str, content: Content, rows: NDArray[np.int64], 
 
 def _frequent(counts: Counter[str], min_count: int) -> dict[str, int]:
     """Return the frequent values, sorted by name, so that their order tells nothing about single rows."""
-    common = sorted(counts.most_common(MAX_CLASSES))
-    return {word: count for word, count in common if count >= min_count and 0 < len(word) <= MAX_CLASS_NAME}
+    common = counts.most_common(MAX_CLASSES)
+    frequent = {word: count for word, count in common if count >= min_count and 0 < len(word) <= MAX_CLASS_NAME}
+    if frequent:
+        frequent[next(iter(frequent))] -= _padding(counts.total() - sum(frequent.values()), min_count)
+    return dict(sorted(frequent.items()))
+
+
+def _padding(rare: int, min_count: int) -> int:
+    """Return how many cells of the most frequent value are left out with the rare ones, so that these hide among them.
+
+    Otherwise 143 times no in 144 cells would tell of a single yes.
+    """
+    return min_count - rare if 0 < rare < min_count else 0
 
 
 def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> Sums:
     """Add up numbers. Leave out a few rare ones among frequent ones, since a subtraction would reveal them."""
     values, counts = np.unique(numbers[~np.isnan(numbers)], return_counts=True)
     known = counts >= (min_count if are_listed else counts.max(initial=2))
-    if counts[~known].sum() < min_count:
+    if (rare := int(counts[~known].sum())) < min_count:
         values, counts = values[known], counts[known]
+        if len(counts):
+            counts[counts.argmax()] -= _padding(rare, min_count)
     elif 0 < counts.sum() - counts.max() < min(3, min_count):
         return Sums()
     if counts.sum() < min_count:

@@ -12,6 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import numpy as np
+from numpy.typing import NDArray
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
@@ -31,7 +32,7 @@ from fedbus.data.images.writing import ImageSource, Target, prepare
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import labels_of, vectors_like
 from fedbus.data.preparing.text_examples import texts_of, texts_to_classify, windows
-from fedbus.data.sites.merging import merge
+from fedbus.data.sites.merging import has_other_scale, merge
 from fedbus.data.sites.source import SitePart, SiteSource, open_source
 from fedbus.data.sites.summary import Summary, summarise
 from fedbus.data.tables.content import READABLE_SHARE, read_as
@@ -116,6 +117,18 @@ def _opened(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
             raise
         hint = _PLAIN_HINT if _OTHER_OPTION.search(error.hint) else error.hint
         raise SiteProblemError("unfit_data", error.message, hint=hint) from error
+
+
+def _check_scale(numbers: NDArray[np.floating], column: NumberColumn | QuantityLabel) -> None:
+    """Refuse numbers in another unit. The schema's conflicts cannot name a site that has joined later."""
+    if has_other_scale(numbers, column):
+        raise SiteProblemError(
+            "other_unit",
+            f"{column.name} has the mean {np.nanmean(numbers):.4g} here, and the run expects about {column.low:.4g} to "
+            f"{column.high:.4g}, so it seems to have another unit",
+            hint="convert it; if it is right, ask the coordinator to widen its low and high in the schema",
+            column=column.name,
+        )
 
 
 class _Encoder:
@@ -213,6 +226,8 @@ class _Encoder:
                         f"{table.source}, {table.row(row)}: {name} is {quoted(cell)}, and the run needs the type {kind}"
                     )
                     raise SiteProblemError("unreadable_column", message, hint=_SCHEMA_HINT, column=name)
+                if isinstance(column, NumberColumn | QuantityLabel):
+                    _check_scale(content.numbers, column)
         schema, scaling = schema.model_copy(update=notation._asdict()), self._run.dataset.scaling
         if not self._has_own_schema:
             self._write_own_schema(schema, dict(zip(table.columns, headers, strict=False)))

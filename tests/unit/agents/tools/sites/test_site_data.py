@@ -135,8 +135,15 @@ def test_a_summary_has_nothing_about_single_rows() -> None:
     columns = {column.pop("name"): column for column in json.loads(text)["columns"]}
     assert columns["patient"] == columns["case_id"] == columns["position"] == {"type": "id"}
     assert columns["lactate"] == {"type": "number", "count": 9, "gaps": 191}
-    assert columns["dose"]["sums"] == [{"summed": 199, "sum": 995, "sum_of_squares": 4975}]
+    assert columns["dose"]["sums"] == [{"summed": 190, "sum": 950, "sum_of_squares": 4750}]
     assert columns["ill"]["frequent"] == {"0": 200 - rows.ill.sum(), "1": rows.ill.sum()}
+
+
+@pytest.mark.parametrize(("usual", "rare"), [("no", "yes"), (1, 0), ("north", "leprosy")])
+def test_a_summary_does_not_tell_how_many_rows_have_a_rare_value(usual: object, rare: object) -> None:
+    tables = (patients().assign(hiv=[rare] * count + [usual] * (200 - count)) for count in (1, 4, 9))
+    (summary,) = {summary_of(site("lyon", rows, held_out=Path("lyon.csv"))) for rows in tables}
+    assert json.loads(summary)["columns"][-1]["frequent"] == {str(usual): 190}
 
 
 def test_the_first_row_of_a_file_without_a_header_stays_at_the_site() -> None:
@@ -161,7 +168,9 @@ def test_a_column_that_is_left_out_is_neither_misspelt_nor_trained_on() -> None:
     [
         ({"chol": 0}, "chol is 0 in all rows of bern", None),
         ({"chol": "?"}, "chol is empty in most rows of bern", None),
-        ({"chol": patients().chol / 38.7}, "may use other units", None),
+        ({"chol": patients().chol / 38.7}, "may use other units", "other_unit"),
+        ({"chol": patients().chol * 10}, "may use other units", "other_unit"),
+        ({"age": np.arange(200) % 17}, "may use other units", None),
         ({"ward": ["N.W.", "S.W."] * 100}, "only at bern; it may use other spellings", None),
         ({"chol": None}, "chol is missing at bern", "missing_column"),
         ({"chol": patients().chol.astype(str) + " mmol/l"}, "mmol/l at bern; mg/dl at lyon", "other_unit"),
@@ -183,6 +192,17 @@ def test_conflicts_are_named_at_the_coordinator_and_at_the_site(
     with pytest.raises(SiteProblemError) as refused:
         read_examples(bern, code_run())
     assert (refused.value.problem, refused.value.column) == (problem, "chol" if "chol" in change else "")
+
+
+def test_held_out_rows_in_another_unit_are_refused_until_the_schema_allows_them() -> None:
+    agree(lyon := site("lyon", patients()))
+    lyon = replace(lyon, held_out=site("test", patients().assign(chol=patients().chol / 38.7)).data)
+    with pytest.raises(SiteProblemError, match=r"chol has the mean 5\.\d+ here"):
+        read_examples(lyon, code_run())
+    edited = json.loads(SCHEMA.read_text())
+    edited["columns"][1]["low"] = 0
+    SCHEMA.write_text(json.dumps(edited))
+    assert len(read_examples(lyon, code_run())[1].labels) == 200
 
 
 def test_a_value_that_most_rows_have_at_all_sites_is_no_conflict() -> None:
