@@ -45,6 +45,12 @@ async def test_changed_code_is_refused_and_the_right_code_trains_without_fedbus(
     assert await oslo.ended() == 0, oslo.said
 
 
+async def test_the_traceback_of_own_code_keeps_its_lines(shell):
+    (shell.folder / "study.py").write_text(f"import not_installed\n{STUDY}")
+    said = await shell.run("site", "join", "--data", ".", "--code", "study.py", "--show", code=1)
+    assert "\n  ModuleNotFoundError: No module named 'not_installed'" in said
+
+
 @pytest.mark.large
 async def test_a_run_that_stops_early_gives_a_site_its_last_and_its_best_model(shell):
     federation = await Federation.of(shell, "lyon")

@@ -15,7 +15,7 @@ async def test_a_run_names_its_absent_site_and_the_way_on(shell: Shell) -> None:
     for name in ("lyon", "oslo"):
         await federation.join(name, *code)
     said = await federation.start("waits", *code, "--rounds", "1")
-    assert "waiting for bern: it is not connected" in said
+    assert "waiting for bern: it is not connected; it must run fedbus site join" in said
     cancel, again = said.partition("to go on without bern: ")[2].splitlines()[0].split(" && ")
     await shell.run(*cancel.split()[1:])
     await shell.run(*again.split()[1:], "--name", "again")

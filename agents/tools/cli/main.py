@@ -113,6 +113,8 @@ This saves about a second."""
 
 _TyperError: type[Exception] = next(base for base in typer.BadParameter.__mro__ if base.__base__ is Exception)
 """The base of typer's errors. Older versions of typer take it from click, and do not export it."""
+_WITH_TRACEBACKS = ("own_code", "site_problem")
+"""Codes of the errors that can quote a traceback of the user's code, and so keep their line breaks."""
 
 
 class FileProblemError(FedbusError):
@@ -209,7 +211,10 @@ def _check_variables() -> None:
 
 def _print_error(error: FedbusError) -> None:
     hint = f" ({error.hint})" if error.hint else ""
-    errors.print(f"fedbus: {error.message}{hint} [{error.code}]", soft_wrap=True)
+    text = f"fedbus: {error.message}{hint} [{error.code}]"
+    # With the indent, quoted text cannot pose as another message.
+    for line in text.replace("\n", "\n  ").split("\n") if error.code in _WITH_TRACEBACKS else [text]:
+        errors.print(line, soft_wrap=True)
 
 
 if __name__ == "__main__":

@@ -224,7 +224,8 @@ class StallDiagnosis:
         states, absent = {each.site: each.state for each in await site_states(self._bus)}, {}
         for name in view.awaited_users:
             if (state := states.get(name, "revoked")) != "connected":
-                absent[name] = f"{PROBLEMS[state]}; for a new token and its command: fedbus site invite {name}"
+                way = "it must run fedbus site join; if it has lost its token" if state == "away" else "for a new one"
+                absent[name] = f"{PROBLEMS[state]}; {way}: fedbus site invite {name}"
             elif (joined := view.real_users[name].joined) and joined.problem:
                 absent[name] = f"{joined.reason}; its own log says what to correct"
         lines = [f"waiting for {name}: {why}" for name, why in absent.items()]
