@@ -12,6 +12,7 @@ from safetensors.numpy import save
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.exported.pretrained import WEIGHTS
 from fedbus.bus.process.files import write_atomically
+from fedbus.data.dataset import SCHEMA_NAME
 
 USAGE = f"""## Use
 
@@ -24,6 +25,9 @@ from safetensors.numpy import load_file  # For a state_dict: safetensors.torch
 tensors = load_file("{WEIGHTS}")
 ```"""
 """The README's section on the file."""
+ENCODED = f"""The model does not take raw rows. fedbus has encoded each row as `{SCHEMA_NAME}` describes. Its `scaling`
+lists the values in their order, and the code got (value - mean) / deviation."""
+"""The README's note if fedbus has read the table for the code."""
 
 
 def write_tensors(folder: Path, manifest: CodeManifest, trained: NDArray[np.float32]) -> Path:

@@ -25,7 +25,7 @@ from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
 from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError, ModelExportError
-from fedbus.artifacts.exported.code_model import USAGE, write_tensors
+from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
 from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.model_info import MODEL_INFO, MODEL_INFO_START, describe_info, model_info
 from fedbus.artifacts.exported.pretrained import (
@@ -284,7 +284,8 @@ def score_in_words(model: RunModel) -> str:
     if model.best.halves:
         return (
             f"{score} This is the best model of its run. It was selected on one half of these examples, and has "
-            f"{quality(model.best.reported)} on the other half. Expect that on new data."
+            f"{quality(model.best.reported)} on the other half. That estimates its {name} on new data, roughly if "
+            "the examples are few."
         )
     return (
         f"{score} This is the best model of its run. It was selected by its {name} on the same examples, so "
@@ -363,7 +364,7 @@ def _write_code_model(
         )
     out.mkdir(parents=True, exist_ok=True)
     paths = [write_tensors(out, manifest, model.trained)] if ExportFormat.SAFETENSORS in forms else []
-    sections = [f"# {markdown_text(manifest.name)}", about, *[USAGE] * len(paths)]
+    sections = [f"# {markdown_text(manifest.name)}", about, *[USAGE] * len(paths), *[ENCODED] * bool(model.table)]
     write_atomically(out / CARD, "\n\n".join(sections).encode() + b"\n")
     return [*paths, *_write_raw_and_schema(model, out, forms), out / CARD]
 
