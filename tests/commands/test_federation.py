@@ -268,7 +268,7 @@ async def test_an_error_stays_at_its_site_and_the_run_waits_for_the_repair(shell
         assert await bern.ended() == 1
     assert "Zebulon" in bern.said
     assert b"Zebulon" not in b"".join(messages_in(traffic))
-    await (await shell.start("watch", "heart")).says("its code raised an error")
+    await (await shell.start("watch", "heart")).says("its code raised an error; its own log says what to correct")
     (folder / "break-bern").unlink()
     await federation.join("bern", *CODE)
     events = await federation.until("heart")

@@ -223,11 +223,14 @@ class StallDiagnosis:
             return []
         states, absent = {each.site: each.state for each in await site_states(self._bus)}, {}
         for name in view.awaited_users:
-            if (state := states.get(name, "revoked")) != "connected":
-                way = "it must run fedbus site join; if it has lost its token" if state == "away" else "for a new one"
-                absent[name] = f"{PROBLEMS[state]}; {way}: fedbus site invite {name}"
-            elif (joined := view.real_users[name].joined) and joined.problem:
+            state, joined = states.get(name, "revoked"), view.real_users[name].joined
+            if state == "revoked":
+                absent[name] = f"{PROBLEMS[state]}; for a new one: fedbus site invite {name}"
+            elif joined and joined.problem:
                 absent[name] = f"{joined.reason}; its own log says what to correct"
+            elif state == "away":
+                way = f"it must run fedbus site join; if it has lost its token: fedbus site invite {name}"
+                absent[name] = f"{PROBLEMS[state]}; {way}"
         lines = [f"waiting for {name}: {why}" for name, why in absent.items()]
         others, quorum = [name for name in view.real_users if name not in absent], view.started.config.quorum
         if lines and len(others) >= quorum_of(quorum.fraction, view.users):
