@@ -102,11 +102,13 @@ class Telemetry:
             MetricValue("build_info", "role and versions of the agent, as labels; always 1", 1, build),
             MetricValue("ready", "1 if /readyz answers with 200, else 0", self.is_ready()),
         ]
-        if self.bus is None:
+        if (bus := self.bus) is None:
             return [*values, MetricValue("bus_connected", _CONNECTED, 0)]
+        # The agent goes on working while the broker answers, so its own counters are read afterwards.
+        measured = await self._measured(bus)
         for source in self._sources:
             values += source.figures()
-        return values + _bus_metrics(self.bus) + _broker_metrics(await self._measured(self.bus))
+        return values + _bus_metrics(bus) + _broker_metrics(measured)
 
     async def _measured(self, bus: Bus) -> Measured:
         """Return the broker's metrics, from the cache if they are fresh."""

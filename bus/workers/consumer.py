@@ -199,9 +199,8 @@ class PullConsumer:
         """
         # No consumer can read a malformed message, so its dead letter does not name one.
         sequence, consumer = metadata_of(message).sequence, "" if malformed else self.name
-        self.buried += await send_to_dlq(
-            self.connection, sequence, message.subject, reason, message.data, consumer=consumer
-        )
+        if await send_to_dlq(self.connection, sequence, message.subject, reason, message.data, consumer=consumer):
+            self.buried += 1
         await self._terminate(message)
 
     async def _terminate(self, message: Msg) -> None:

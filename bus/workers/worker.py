@@ -217,7 +217,7 @@ class RetryConsumer(PullConsumer):
         sequence = _subject_of(message).sequence
         original = await self.connection.message_at(EVENT_STREAM, sequence)
         subject, body = (original.subject or "", original.data or b"") if original else ("", b"")
-        self.buried += await send_to_dlq(
+        if await send_to_dlq(
             self.connection,
             sequence,
             subject,
@@ -225,7 +225,8 @@ class RetryConsumer(PullConsumer):
             body,
             consumer=self.name,
             replaces=_dead_letter_sequence(message),
-        )
+        ):
+            self.buried += 1
         await self._terminate(message)
 
 

@@ -24,7 +24,7 @@ from fedbus.agents.aggregator import service as aggregator
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted
 from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.runtime.metric_values import RoundStatus, collect_sources, round_metrics
-from fedbus.agents.runtime.metrics import BROKER_S
+from fedbus.agents.runtime.metrics import BROKER_S, Telemetry
 from fedbus.agents.runtime.process import Body, run_agent
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
@@ -133,15 +133,30 @@ async def test_the_figures_of_a_worker_count_what_waits_comes_again_and_is_given
     async with agent("worker", body, nats.settings, monkeypatch, caplog) as http:
 
         async def settled() -> Figures | None:
+            # The dead letter comes first. The broker delivers the third event only after the first one has ended.
             now = await figures(http)
-            return now if now.get("fedbus_dead_letters") == {(): 1} and "fedbus_queue_depth" in now else None
+            has_third = now.get("fedbus_queue_depth", {}).get(("worker",)) == 3
+            return now if has_third and now.get("fedbus_dead_letters") == {(): 1} else None
 
         now = await wait_for(settled)
         assert now is not None
         assert now["fedbus_events_published_total"] == {(): 6}
         assert now["fedbus_given_up_total"] == {("worker",): 1}
         assert now["fedbus_redeliveries_total"] == {("worker",): 1}
-        assert now["fedbus_queue_depth"][("worker",)] + now["fedbus_unacknowledged"][("worker",)] == 5
+        assert now["fedbus_unacknowledged"][("worker",)] == 2
+
+
+async def test_an_agents_counters_are_no_older_than_the_figures_of_its_broker(
+    bus: Bus, unique_run: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    measure = bus.measure
+
+    async def publish_meanwhile(*, within_s: float) -> object:
+        await bus.publish(failed(unique_run))
+        return await measure(within_s=within_s)
+
+    monkeypatch.setattr(bus, "measure", publish_meanwhile)
+    assert b"\nfedbus_events_published_total 1.0\n" in await Telemetry("worker", (), bus).exposition()
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])

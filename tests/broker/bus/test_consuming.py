@@ -137,6 +137,16 @@ async def test_a_permanent_error_sends_the_event_to_the_dlq_at_once(bus: Bus, un
     assert len(attempts) == 3
 
 
+async def test_events_that_go_to_the_dlq_at_the_same_time_are_all_counted(bus: Bus, unique_run: str) -> None:
+    await bus.publish_many(failed(unique_run, number) for number in range(3))
+    async with bus.pull(unique_run, events_of(unique_run)) as consumer:
+        found: list[EventDelivery] = []
+        while len(found) < 3:
+            found += await consumer.fetch(3, timeout_s=5)
+        await asyncio.gather(*(delivery.terminate("not today") for delivery in found))
+        assert consumer.buried == 3
+
+
 async def test_a_stopped_worker_returns_its_event_at_once(bus: Bus, unique_run: str) -> None:
     await bus.publish(failed(unique_run))
     busy = asyncio.Event()
