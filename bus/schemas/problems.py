@@ -32,7 +32,12 @@ def describe_error(error: ValidationError, *, part: str = "field") -> str:
     """
     if (count := error.error_count()) > MAX_PROBLEMS:
         return f"it has {count:,} errors"
-    first = error.errors(include_url=False, include_input=False)[0]
+    first, *others = error.errors(include_url=False, include_input=False)
+    # Each type of a union reports an error, and only that of float explains why NaN is refused.
+    parent = first["loc"][:-1]
+    for other in others:
+        if (other["type"], other["loc"]) == ("finite_number", (*parent, "float")):
+            first = {**other, "loc": parent}
     location, sentence = ".".join(map(str, first["loc"])), _SENTENCES.get(first["type"], "")
     if first["type"] == "missing":
         return f"{location} {sentence}"

@@ -35,8 +35,15 @@ def read_schema(path: Path) -> tuple[DatasetManifest, ExampleSchema | None]:
             schema, fields = None, _table_fields(SchemaFile.model_validate_json(text))
         return DatasetManifest(name="suggested", licence="unknown", notice="", **fields), schema
     except ValueError as error:
-        reason = describe_error(error) if isinstance(error, ValidationError) else error
+        reason = _describe(error) if isinstance(error, ValidationError) else error
         raise PreparationError(f"{path} is not a schema: {reason}", hint=_HINT) from error
+
+
+def _describe(error: ValidationError) -> str:
+    """Return the first error. Name the line of a syntax error, because people edit this file."""
+    if error.error_count() == 1 and (only := error.errors()[0])["type"] == "json_invalid":
+        return f"it is not JSON: {only['ctx']['error']}"
+    return describe_error(error)
 
 
 def is_schema(path: Path) -> bool:

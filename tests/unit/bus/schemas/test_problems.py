@@ -8,6 +8,7 @@ import pytest
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, field_validator
 
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import Frozen
 
 
 class Door(BaseModel):
@@ -54,3 +55,13 @@ def test_an_error_is_explained_in_a_sentence(text: str, message: str) -> None:
     with pytest.raises(ValidationError) as problem:
         House.model_validate_json(text)
     assert describe_error(problem.value) == message
+
+
+@pytest.mark.parametrize("value", [float("nan"), float("inf")])
+def test_a_value_of_several_types_is_refused_because_it_is_not_finite(value: float) -> None:
+    class Settings(Frozen):
+        params: dict[str, bool | int | float | str]
+
+    with pytest.raises(ValidationError) as problem:
+        Settings(params={"x": value})
+    assert describe_error(problem.value) == "params.x: Input should be a finite number"

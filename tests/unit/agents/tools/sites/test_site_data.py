@@ -146,6 +146,13 @@ def test_a_summary_does_not_tell_how_many_rows_have_a_rare_value(usual: object, 
     assert json.loads(summary)["columns"][-1]["frequent"] == {str(usual): 190}
 
 
+def test_counts_and_sums_leave_out_the_same_cells_if_two_values_are_equally_frequent() -> None:
+    rows = patients().assign(stage=[10] * 99 + [9] * 99 + [4] * 2)
+    column = json.loads(summary_of(site("lyon", rows, held_out=Path("lyon.csv"))))["columns"][-1]
+    assert sum(column["frequent"].values()) == column["sums"][0]["summed"] == 190
+    assert sum(int(value) * count for value, count in column["frequent"].items()) == column["sums"][0]["sum"]
+
+
 def test_the_first_row_of_a_file_without_a_header_stays_at_the_site() -> None:
     path, text = Path("lyon.csv"), patients().to_csv(index=False, header=False)
     path.write_text(text)
@@ -203,6 +210,12 @@ def test_held_out_rows_in_another_unit_are_refused_until_the_schema_allows_them(
     edited["columns"][1]["low"] = 0
     SCHEMA.write_text(json.dumps(edited))
     assert len(read_examples(lyon, code_run())[1].labels) == 200
+
+
+def test_a_syntax_error_in_an_edited_schema_is_named_with_its_line() -> None:
+    SCHEMA.write_text('{\n"version": 1,\n"columns": [],}\n')
+    with pytest.raises(PreparationError, match="trailing comma at line 3"):
+        code_run()
 
 
 def test_a_value_that_most_rows_have_at_all_sites_is_no_conflict() -> None:
