@@ -38,6 +38,8 @@ _GAPS = ["", "-", "?", "na", "n/a", "nan", "null"]
 _YES_WORDS = ["1", *sorted(YES)]
 _GROUPS = r"(?:\d\d,)*\d{3}(?!\d)"
 """Matches what follows a separator of thousands, also in Indian numbers such as 1,23,456."""
+_FAR = 20
+"""Factor by which a number must miss the range of the training before the program warns. 9.755 alone can mean 9755."""
 
 
 def usage_section(
@@ -337,7 +339,11 @@ decimal, thousands = sorted("{",." if schema.decimal == "," else ".,"}", key=sig
         # Only signs before three digits are removed, so 72,5 in the wrong notation does not become 725.
         encode += rf"""
     cell = re.sub(re.escape(thousands) + r"(?={_GROUPS})", "", cell)
-    return [float(cell.replace(decimal, ".").strip("%€$£ "))]"""
+    value, low, high = float(cell.replace(decimal, ".").strip("%€$£ ")), column["low"], column["high"]
+    if max(low - value, value - high) > {_FAR} * (high - low) or 0 < {_FAR} * value < low:
+        print(f"row {{number}}: {{column['name']}} is read as {{value:g}}, far outside {{low:g}} to {{high:g}};",
+              f"check its unit, and write {{decimal!r}} as the decimal sign")
+    return [value]"""
     return f"""import csv, json{", re" * _has(schema, NumberColumn)}
 import {", ".join(packages)}
 

@@ -158,15 +158,33 @@ def test_the_program_takes_the_decimal_sign_from_the_new_rows_and_else_from_the_
     decimal: str, cells: list[str], numbers: list[float], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    column = NumberColumn(name="radius", low=0, high=9)
+    assert numbers_read(NumberColumn(name="radius", low=0, high=9), decimal, cells) == pytest.approx(numbers)
+
+
+@pytest.mark.parametrize(
+    ("decimal", "low", "high", "usual", "read"), [(",", 4, 12, "60", "9755"), (".", 4000, 12000, "900", "9.755")]
+)
+def test_the_program_warns_of_a_number_far_outside_its_range(
+    decimal, low, high, usual, read, tmp_path, monkeypatch, capsys
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    numbers_read(NumberColumn(name="radius", low=low, high=high), decimal, [usual, "9.755", "0"])
+    assert capsys.readouterr().out.splitlines() == [
+        f"row 3: radius is read as {read}, far outside {low} to {high}; "
+        f"check its unit, and write {decimal!r} as the decimal sign"
+    ]
+
+
+def numbers_read(column: NumberColumn, decimal: str, cells: list[str]) -> list[float]:
+    """Run the program for one column in the current folder, and return the numbers that it reads."""
     schema = TableSchema(columns=(column,), label=ClassLabel(name="ill", classes=CLASSES), decimal=decimal)
     spec = VectorSpec(architecture="Linear", values=1, classes=CLASSES, parameters_total=1, licence="MIT")
     manifest = load_manifest(DEFAULT_ARTIFACTS, verify=False).model_copy(update={"model": spec})
-    (tmp_path / SCHEMA_NAME).write_text(schema.model_dump_json())
-    (tmp_path / ROWS).write_text("radius;seen\n" + "".join(f"{cell};1.2.2024\n" for cell in cells))
+    Path(SCHEMA_NAME).write_text(schema.model_dump_json())
+    Path(ROWS).write_text("radius;seen\n" + "".join(f"{cell};1.2.2024\n" for cell in cells))
     (program,) = re.findall(r"(?s)```python\n(.*?)```", usage_section(manifest, pretrained=False, table=schema))
     exec(program, names := {})
-    assert names["examples"][:, 0] == pytest.approx(numbers)
+    return names["examples"][:, 0].tolist()
 
 
 def test_names_of_columns_cannot_end_the_code_block_of_the_example() -> None:
