@@ -96,7 +96,7 @@ def _label(name: str, found: BySite, conflict: Note) -> schema.ClassLabel | sche
     numbers = {site: each for site, each in filled.items() if each.type == "number" and each.sums}
     mean, deviation = _moments(each.sums[0] for each in numbers.values())
     if deviation and any(each.frequent is None for each in numbers.values()):
-        _compare_means(name, numbers, conflict)
+        mean, deviation = _moments(each.sums[0] for each in _in_usual_unit(name, numbers, conflict).values())
         # The levels are dense near the mean, and still reach rare, distant values.
         steps = np.sinh(np.linspace(-1, 1, MAX_LEVELS) * math.asinh(_LEVEL_REACH))
         low, high = mean - schema.SPREAD * deviation, mean + schema.SPREAD * deviation
@@ -129,7 +129,7 @@ def _column(
     """Return a column of the schema, or the reason to leave it out. Add the values that need scaling to `sums`."""
     if (types := {each.type for each in found.values()}) == {"id"}:
         return ID
-    filled = {site: each for site, each in found.items() if each.sums or each.frequent or each.type == "id"}
+    filled: BySite = {site: each for site, each in found.items() if each.sums or each.frequent or each.type == "id"}
     lacking = [site for site in sites if site not in found]
     if reason := f"is missing at {listed(lacking)}" if lacking else (it := _difference(filled)) and f"has {it}":
         conflict(f"{name} {reason}, so it is left out")
@@ -138,9 +138,10 @@ def _column(
         return _FREE_TEXT if "text" in types else "no site has enough cells or a frequent value"
     if empty := [site for site, each in found.items() if each.gaps > each.count]:
         conflict(f"{name} is empty in most rows of {listed(empty)}")
+    if (types := {each.type for each in filled.values()}) == {"number"}:
+        filled = _in_usual_unit(name, filled, conflict)
     parts = [[*part] for part in zip(*(each.sums for each in filled.values() if each.sums), strict=False)]
     mean, deviation = _moments(each for part in parts for each in part)
-    types = {each.type for each in filled.values()}
     if "yes-no" in types:
         return schema.YesNoColumn(name=name, gap=mean)
     if "words" in types:
@@ -161,7 +162,6 @@ def _column(
     else:
         unit = max(each.unit for each in filled.values())
         column = schema.NumberColumn(name=name, low=low, high=high, gap=mean, width=max(1, len(parts)), unit=unit)
-        _compare_means(name, filled, conflict)
     sums.update(zip(schema.names_of(column), parts, strict=False))
     return column
 
@@ -188,8 +188,11 @@ def _by_value(values: Mapping[str, str]) -> str:
     return "; ".join(f"{value} at {listed(site for site in values if values[site] == value)}" for value in distinct)
 
 
-def _compare_means(name: str, found: BySite, conflict: Note) -> None:
-    """Name the sites at which a column is constant at a value that is unusual elsewhere, and two with other units."""
+def _in_usual_unit(name: str, found: BySite, conflict: Note) -> BySite:
+    """Return a column without the sites that seem to use another unit, whose sums would spoil the scaling for all.
+
+    Name them, and the sites at which the column is constant at a value that is unusual elsewhere.
+    """
     varying = {}
     for site, each in found.items():
         if len(each.sums) == 1 and each.sums[0].summed:
@@ -198,11 +201,23 @@ def _compare_means(name: str, found: BySite, conflict: Note) -> None:
                 conflict(f"{name} is {mean:g} in {'nearly ' * (each.sums[0].summed < each.count)}all rows of {site}")
             elif deviation and mean > deviation / 2:
                 varying[site] = mean, deviation
-    if varying:
-        small, large = min(varying, key=varying.__getitem__), max(varying, key=varying.__getitem__)
-        (low, deviation), (high, _) = varying[small], varying[large]
-        if _are_far_apart(low, high, deviation):
-            conflict(f"{name} has the mean {low:.4g} at {small} and {high:.4g} at {large}; they may use other units")
+    if not varying:
+        return found
+    ranked = sorted(varying, key=varying.__getitem__)
+    small, large, middle = ranked[0], ranked[-1], len(ranked) // 2
+    (low, deviation), (high, _) = varying[small], varying[large]
+    if not _are_far_apart(low, high, deviation):
+        return found
+    # The site with the median mean has the usual unit. Of two such sites, the one with more cells has it.
+    usual = max(ranked[-1 - middle], ranked[middle], key=lambda site: found[site].count)
+    odd = [site for site in varying if _is_multiple(*varying[site], *varying[usual])]
+    advice = (
+        f"the schema has the range of the other sites, so {listed(odd)} must convert it"
+        if odd
+        else "if so, convert it there and write the schema again"
+    )
+    conflict(f"{name} has the mean {low:.4g} at {small} and {high:.4g} at {large}; they may use other units; {advice}")
+    return {site: each for site, each in found.items() if site not in odd}
 
 
 def _are_far_apart(low: float, high: float, deviation: float) -> bool:
@@ -216,9 +231,16 @@ def has_other_scale(numbers: NDArray[np.floating], column: schema.NumberColumn |
     """
     numbers = numbers[~np.isnan(numbers)].astype(np.float64)
     usual, spread = (column.low + column.high) / 2, (column.high - column.low) / (2 * schema.SPREAD)
-    if len(numbers) < _FEWEST_FOR_SCALE or (mean := float(numbers.mean())) <= 0 or not 0 < spread < 2 * usual:
+    return len(numbers) >= _FEWEST_FOR_SCALE and _is_multiple(
+        float(numbers.mean()), float(numbers.std()), usual, spread
+    )
+
+
+def _is_multiple(mean: float, deviation: float, usual: float, spread: float) -> bool:
+    """Return whether a mean and its deviation differ from the usual ones by about the same, large factor."""
+    if mean <= 0 or not 0 < spread < 2 * usual:
         return False
-    is_proportional = 1 / _UNIT_FACTOR < float(numbers.std()) / spread / (mean / usual) < _UNIT_FACTOR
+    is_proportional = 1 / _UNIT_FACTOR < deviation / spread / (mean / usual) < _UNIT_FACTOR
     return is_proportional and _are_far_apart(min(mean, usual), max(mean, usual), spread)
 
 

@@ -201,6 +201,23 @@ def test_conflicts_are_named_at_the_coordinator_and_at_the_site(
     assert (refused.value.problem, refused.value.column) == (problem, "chol" if "chol" in change else "")
 
 
+@pytest.mark.parametrize("label", ["ill", "chol"])
+@pytest.mark.parametrize(("factor", "others", "count"), [(1000, 2, 900), (1 / 38.7, 3, 200), (1 / 38.7, 1, 100)])
+def test_a_site_with_another_unit_stays_out_of_the_scaling_and_must_convert(factor, others, count, label) -> None:
+    usual, rows = [site(f"site{at}", patients(at % 2)) for at in range(others)], patients(0, count)
+    bern = site("bern", rows.assign(chol=rows.chol * factor))
+    (conflict,) = agree(bern, *usual, label=label)
+    assert conflict.endswith("so bern must convert it")
+    table = code_run().dataset.table
+    (chol,) = (it for it in (*table.columns, table.label) if it.name == "chol")
+    assert (chol.low, chol.high) == pytest.approx((140, 300), abs=20)
+    with pytest.raises(SiteProblemError) as refused:
+        read_examples(bern, code_run())
+    assert (refused.value.problem, refused.value.column) == ("other_unit", "chol")
+    assert len(read_examples(usual[0], code_run())[0].labels) == 160
+    assert len(read_examples(site("bern", rows), code_run())[0].labels) == 0.8 * count
+
+
 def test_held_out_rows_in_another_unit_are_refused_until_the_schema_allows_them() -> None:
     agree(lyon := site("lyon", patients()))
     lyon = replace(lyon, held_out=site("test", patients().assign(chol=patients().chol / 38.7)).data)
