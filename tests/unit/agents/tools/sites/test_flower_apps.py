@@ -12,6 +12,9 @@ from fedbus.agents.runtime.own_code.model import code_digest
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from tests.own_code import opened, python_from_pypi, python_with, task
 
+# The first test waits for pip to install flwr, which takes minutes while other tests use all cores.
+pytestmark = pytest.mark.timeout(600)
+
 PROJECT = """
 [tool.flwr.app.components]
 clientapp = "ward.client:app"
