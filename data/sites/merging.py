@@ -189,9 +189,9 @@ def _by_value(values: Mapping[str, str]) -> str:
 
 
 def _in_usual_unit(name: str, found: BySite, conflict: Note) -> BySite:
-    """Return a column without the sites that seem to use another unit, whose sums would spoil the scaling for all.
+    """Return the summaries of a column from the sites that use its usual unit. Other units would spoil the scaling.
 
-    Name them, and the sites at which the column is constant at a value that is unusual elsewhere.
+    Report the other sites as a conflict. Also report a site whose column has one value that is unusual elsewhere.
     """
     varying = {}
     for site, each in found.items():
