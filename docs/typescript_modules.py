@@ -38,6 +38,7 @@ from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS, SharedModel
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
 from fedbus.agents.core.views.metric import HIDDEN_GAP
 from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
@@ -111,6 +112,7 @@ MODULES = {
             "DEFAULT_KIND": ("The task type of a run whose settings do not name one.", DEFAULT_TASK_TYPE),
             "ORT_TRAINING": ("The set of files for the training build of onnxruntime.", ORT_TRAINING),
             "STEP": ("The set of files with a whole training step in standard operators.", STEP),
+            "VISITOR_ROUNDS": ("Most updates in which a page trains one example.", VISITOR_ROUNDS),
             "MAX_JOINED": ("Most repeated examples in one step.", MAX_JOINED),
             "STEP_VIT": ("The set of files with the frozen layers of a ViT for the page's own kernels.", STEP_VIT),
             "VIT_PREFIX": ("The role of the file with these layers.", VIT_PREFIX),
@@ -147,6 +149,8 @@ MODULES = {
             "BLANK_METRICS": ("Explains why a protected run shows fewer figures.", BLANK_METRICS),
             "LARGEST_LOSS": ("Replaces a loss that is not finite.", LARGEST_LOSS),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
+            "NO_LAST_ROUND": ("The `rounds` of a run that goes on until it is cancelled.", NO_LAST_ROUND),
+            "SURVIVED_FAILURES": ("Failures of a round that do not end a run with visitors.", SURVIVED_FAILURES),
             "EXCUSED": ("The `attempt` of the rejection that abandons the task of an absent user.", EXCUSED),
         },
         reads=[Progress],
@@ -196,7 +200,7 @@ MODULES = {
     ),
     "gateway": Module(
         "The gateway's runs and sites, the fields of its form for a new run, and what it accepts from clients.",
-        reads=[RunLine, Field, ClientInfo, SiteState],
+        reads=[RunLine, Field, ClientInfo, SiteState, SharedModel],
     ),
     "audit": Module("What an attack has found in a user's update.", reads=[Audit]),
     "photos": Module("The photos of a run's page.", reads=[Photos]),
@@ -263,7 +267,7 @@ ONLY = {
     "Ref": "size sha256",
     "Resizing": "shortest_edge whole",
     "RunConfig": "rounds labelling training kind asynchronous held_back attack protection strategy "
-    "best_by stop_after stop_at sites",
+    "best_by stop_after stop_at sites visitors images_per_user",
     "RunDataset": "scaling table",
     "TextClassifierSpec": "tokens vocabulary padding classes",
     "TextSpec": "tokens classes",

@@ -106,6 +106,9 @@ class Hello(Frozen):
         "personal parameters and stragglers; fedbus's own clients need this for runs that have one of them",
     )
     protection: bool = optional(False, "the client can mask updates; other clients get no task of a protected run")
+    visitor: bool = optional(
+        False, "the client trains only its own examples: it gets one place in a round of visitors, and no other task"
+    )
 
 
 class Ready(Frozen):

@@ -93,6 +93,8 @@ class RunLine:
     class_count: int = 0
     is_at_sites: bool = False
     """Whether only invited sites train the run. Other clients ignore it."""
+    has_visitors: bool = False
+    """Whether only visitors train the run, each on own examples."""
 
 
 _LINE = TypeAdapter(RunLine)

@@ -297,8 +297,7 @@ class TaskAssigned(UserPayload):
     )
     holder: Name | None = optional(
         None,
-        "ID of the token whose client has the user's examples, or site-NAME; only it gets the task, and any shard is a "
-        "stand-in; null: any client",
+        "ID of the token whose client has the user's examples, or site-NAME; only it gets the task; null: any client",
     )
 
 
@@ -449,11 +448,12 @@ FailureCode = Literal[
     "helper_missing",
     "helper_refused",
     "unusable_sum",
+    "went_back",
 ]
 
 
 class RoundFailed(RoundPayload):
-    """The round ended without a model. The dispatcher ends the run."""
+    """The round ended without a model. The dispatcher ends the run, but a run with visitors survives some codes."""
 
     TYPE = "round.failed"
     PUBLISHERS = (DISPATCHER, AGGREGATOR)
@@ -461,7 +461,8 @@ class RoundFailed(RoundPayload):
     code: FailureCode | None = optional(
         None,
         "set if the strategy failed, an object that the model is made from is missing or corrupt, or the masks of a "
-        "protected round cannot be removed; a round that was closed can fail only with a code",
+        "protected round cannot be removed; went_back: the operator has chosen an earlier model for visitors; "
+        "a round that was closed can fail only with a code",
     )
 
 

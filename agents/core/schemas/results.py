@@ -51,6 +51,10 @@ class UpdateMetrics(Frozen):
         False, "true if the client trained on its own examples instead of the task's; it reports no predictions then"
     )
     platform: Platform | None = optional(None, "kind of the client: a browser tab or a native process")
+    judged: Count = optional(
+        0, "only from a visitor: its examples that a model predicted before their first training, in all its updates"
+    )
+    corrected: Count = optional(0, "those of them whose prediction was wrong; also a total, so nothing counts twice")
 
 
 class UploadTimings(Frozen):

@@ -8,7 +8,7 @@ order of the fields is part of a run's digest. ``setting.py`` explains the argum
 from __future__ import annotations
 
 import math
-from typing import Annotated, Any, Literal, NamedTuple, get_args
+from typing import Annotated, Any, Literal, NamedTuple, Self, get_args
 
 from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
@@ -17,12 +17,15 @@ from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERIO
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.core.schemas.setting import setting
+from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Sha256, SiteName, optional
 
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
 DEFAULT_BATCH_SIZE = 10
+MAX_ROUNDS = 10_000
+"""Most rounds of a run that has a last round."""
 SCAFFOLD = "scaffold"
 """Name of the strategy that gives clients a control variate."""
 FEDNOVA = "fednova"
@@ -356,7 +359,7 @@ class AsynchronousSpec(Frozen):
     period_s: float | None = setting(
         None,
         "Train asynchronously: make a new model after this many seconds from the updates so far, or from the next "
-        "one if there are none.",
+        "one if there are none. With visitors: close a round then with its quorum, by default 2.",
         gt=0,
         le=86_400,
         option="--period",
@@ -394,7 +397,7 @@ class RunConfig(Frozen):
         10,
         "Number of rounds. Each round aggregates updates into a new model.",
         ge=1,
-        le=10_000,
+        le=NO_LAST_ROUND,
         first_screen=4,
         is_main=True,
         always_stored=True,
@@ -410,7 +413,8 @@ class RunConfig(Frozen):
     )
     images_per_user: int = setting(
         20,
-        "Examples per user. With unequal sizes it is the average, with the partition by-user the maximum.",
+        "Examples per user. With unequal sizes it is the average, with the partition by-user or with visitors "
+        "the maximum.",
         ge=1,
         le=MAX_IMAGES_PER_USER,
         name="examples_per_user",
@@ -553,8 +557,15 @@ class RunConfig(Frozen):
         group="Sites",
         why_no_form=_NEEDS_FILES,
     )
+    visitors: VisitorSpec | None = setting(None, "Settings of a run that learns from visitors.", group="Visitors")
 
     _switch_protection = field_validator("protection", mode="before")(switched)
+
+    @model_validator(mode="after")
+    def _has_last_round(self) -> Self:
+        if self.rounds > MAX_ROUNDS and not (self.visitors and self.is_endless):
+            raise ValueError(f"rounds: it must be at most {MAX_ROUNDS}")
+        return self
 
     @field_validator("attack", mode="before")
     @classmethod
@@ -569,8 +580,23 @@ class RunConfig(Frozen):
 
     @property
     def real_users(self) -> tuple[str, ...]:
-        """The users who keep their examples. Only the gateway needs to know that they are sites."""
+        """The named users who keep their examples. Only the gateway needs to know that they are sites."""
         return self.sites
+
+    @property
+    def has_real_users(self) -> bool:
+        """Whether the users keep their examples, as sites and visitors do."""
+        return bool(self.sites or self.visitors)
+
+    @property
+    def has_held_out(self) -> bool:
+        """Whether the server has held-out examples, on which the evaluator measures each model."""
+        return self.visitors.has_held_out if self.visitors else not self.sites
+
+    @property
+    def is_endless(self) -> bool:
+        """Whether the run has no last round."""
+        return self.rounds == NO_LAST_ROUND
 
     @property
     def has_stop_rule(self) -> bool:

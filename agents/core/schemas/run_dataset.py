@@ -52,9 +52,7 @@ class UserShard(Frozen):
     state: Annotated[Ref | RefWithin | None, BULK] = optional(
         None, "only in forked runs: the user's state in the original run, with which the first task begins"
     )
-    holder: Name | None = optional(
-        None, "only if the examples stay on a device: ID of its token, or site-NAME. Any shard is then a stand-in"
-    )
+    holder: Name | None = optional(None, "only if the examples stay on a device: ID of its token, or site-NAME")
 
     @property
     def examples(self) -> Ref:

@@ -22,6 +22,7 @@ Group = Literal[
     "Run",
     "Data and model",
     "Sites",
+    "Visitors",
     "Labels",
     "Training",
     "Methods",

@@ -35,7 +35,7 @@ def with_settings(
 
     Args:
         without: the paths of settings that the command does not take.
-        has_sites: whether it takes the settings of the group Sites.
+        has_sites: whether it takes the settings of the groups Sites and Visitors.
         changes: attributes of ``Setting`` that differ for this command, by the name of the option.
     """
 
@@ -43,7 +43,7 @@ def with_settings(
         signature = inspect.signature(command, eval_str=True)
         parameters = [own for own in signature.parameters.values() if own.kind != own.VAR_KEYWORD]
         settings = [each for each in settings_with_options() if each.path not in without]
-        settings = [each for each in settings if has_sites or each.group != "Sites"]
+        settings = [each for each in settings if has_sites or each.group not in ("Sites", "Visitors")]
         for setting in settings:
             name = _parameter(setting)
             option = option_of(setting.path, **changes.get(name, {}))

@@ -33,6 +33,8 @@ export const DEFAULT_KIND = 'image-classification';
 export const ORT_TRAINING = 'ort-training';
 /** The set of files with a whole training step in standard operators. */
 export const STEP = 'step';
+/** Most updates in which a page trains one example. */
+export const VISITOR_ROUNDS = 3;
 /** Most repeated examples in one step. */
 export const MAX_JOINED = 20;
 /** The set of files with the frozen layers of a ViT for the page's own kernels. */

@@ -51,6 +51,11 @@ export const PROBLEMS = {
   too_few: 'it has too few held-out examples to share scores',
   no_evaluate: 'its code has no function evaluate',
 };
+/** The `rounds` of a run that goes on until it is cancelled. */
+export const NO_LAST_ROUND = 1_000_000;
+/** Failures of a round that do not end a run with visitors. */
+export const SURVIVED_FAILURES: readonly string[] = ['helper_missing', 'helper_refused', 'too_few', 'unusable_sum',
+  'went_back'];
 /** The `attempt` of the rejection that abandons the task of an absent user. */
 export const EXCUSED = 'excused';
 
@@ -227,9 +232,19 @@ export const ProtectionSpec = record({
 });
 export type ProtectionSpec = Checked<typeof ProtectionSpec>;
 
+/** How visitors fill a round. */
+export const VisitorSpec = record({
+  places: integer(1),
+  per_address: optional(integer(1)),
+  period_s: optional(real),
+  has_held_out: withDefault(flag, false),
+});
+export type VisitorSpec = Checked<typeof VisitorSpec>;
+
 /** All settings of a run. */
 export const RunConfig = record({
   rounds: withDefault(integer(1), 10),
+  images_per_user: withDefault(integer(1), 20),
   labelling: withDefault(LabellingSpec, { provider: 'truth', error_rate: 0.05 }),
   training: TrainingSpec,
   kind: withDefault(text(), 'image-classification'),
@@ -242,6 +257,7 @@ export const RunConfig = record({
   stop_after: optional(integer(1)),
   stop_at: optional(real),
   sites: withDefault(list(text()), []),
+  visitors: optional(VisitorSpec),
 });
 export type RunConfig = Checked<typeof RunConfig>;
 
@@ -306,6 +322,8 @@ export const ReportedMetrics = record({
   predict_s: withDefault(real, 0),
   train_s: withDefault(real, 0),
   own_examples: withDefault(flag, false),
+  judged: withDefault(integer(0), 0),
+  corrected: withDefault(integer(0), 0),
 });
 export type ReportedMetrics = Checked<typeof ReportedMetrics>;
 

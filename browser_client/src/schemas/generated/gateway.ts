@@ -27,6 +27,7 @@ export const RunLine = record({
   classes: withDefault(list(text()), []),
   class_count: withDefault(integer(0), 0),
   is_at_sites: withDefault(flag, false),
+  has_visitors: withDefault(flag, false),
 });
 export type RunLine = Checked<typeof RunLine>;
 
@@ -57,3 +58,17 @@ export type ClientInfo = Checked<typeof ClientInfo>;
 /** What the gateways know about an invited site. */
 export const SiteState = record({ site: text(), state: literal('connected', 'away', 'revoked') });
 export type SiteState = Checked<typeof SiteState>;
+
+/** The newest round of an open run with visitors. */
+export const Places = record({ round: integer(0), count: integer(1), taken: integer(0), max_examples: integer(1) });
+export type Places = Checked<typeof Places>;
+
+/** The response to `GET /runs/{run}/model`: the model that pages use now. */
+export const SharedModel = record({
+  artifacts: Ref,
+  weights: Ref,
+  round: integer(0),
+  is_open: flag,
+  places: optional(Places),
+});
+export type SharedModel = Checked<typeof SharedModel>;

@@ -177,6 +177,7 @@ export interface Hello {
   readonly objects?: boolean;
   readonly methods?: boolean;
   readonly protection?: boolean;
+  readonly visitor?: boolean;
 }
 
 /** The client requests tasks. */
@@ -216,6 +217,8 @@ export interface UpdateMetrics {
   readonly train_s?: number;
   readonly own_examples?: boolean;
   readonly platform?: 'browser' | 'native' | null;
+  readonly judged?: number;
+  readonly corrected?: number;
 }
 
 /** The client has sent all bytes of the update, and reports the task's metrics. */

@@ -6,7 +6,7 @@ export const SETTING_HELP = {
   seed: 'Random seed. The same seed gives the same model, unless a quorum closes rounds early.',
   rounds: 'Number of rounds. Each round aggregates updates into a new model.',
   users: 'Number of users, each with their own examples.',
-  images_per_user: 'Examples per user. With unequal sizes it is the average, with the partition by-user the maximum.',
+  images_per_user: 'Examples per user. With unequal sizes it is the average, with the partition by-user or with visitors the maximum.',
   fraction: 'Fraction of the users that each round selects.',
   strategy: 'Aggregation strategy, which combines updates into a model. fedavg averages them.',
   strategy_settings: 'Settings of the strategy. The others keep their defaults.',
@@ -49,7 +49,7 @@ export const SETTING_HELP = {
   'training.stragglers.fraction': 'Fraction of each round\'s users who are slow, and train only some of the epochs.',
   'training.stragglers.drop': 'With stragglers: slow users get no task, as if the server dropped their updates.',
   'asynchronous.buffer': 'Train asynchronously: make a new model from this many updates, without waiting for slow clients.',
-  'asynchronous.period_s': 'Train asynchronously: make a new model after this many seconds from the updates so far, or from the next one if there are none.',
+  'asynchronous.period_s': 'Train asynchronously: make a new model after this many seconds from the updates so far, or from the next one if there are none. With visitors: close a round then with its quorum, by default 2.',
   'asynchronous.staleness_exponent': 'With a buffer or period: multiply an update that is T models old by (1 + T)^-exponent.',
   'asynchronous.max_staleness': 'With a buffer or period: reject updates that are more models old.',
   'protection.enabled': 'Clients mask their updates, so that the server gets only the sum of a round, with noise. The other settings of this group imply it.',
@@ -62,6 +62,8 @@ export const SETTING_HELP = {
   'protection.adaptive_clipping': 'Move the largest norm of an update towards the median norm, round by round (Andrew et al. 2021, arXiv 1905.03871).',
   'protection.helper_wait_s': 'Seconds that a closed round waits for its helpers before it fails.',
   'protection.force': 'Start the run even if its noise is too strong for the model to learn.',
+  'visitors.places': 'Learn from the visitors of a page, who keep their examples. Each round waits for so many. The run needs no data, and has no last round by default.',
+  'visitors.per_address': 'Most visitors of a round at one network address. Raise it for a school or an office.',
 };
 /** The key in a run file, where it differs. */
 export const SETTING_KEYS = { images_per_user: 'examples_per_user', over_norm: 'norm_action',

@@ -1,0 +1,87 @@
+"""The settings of a run with visitors, and what their pages read.
+
+A visitor is a real user without an invitation: anybody who opens a page. So a round names no users. It has *places*,
+and the gateway gives each place to another visitor.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pydantic import Field
+
+from fedbus.agents.core.schemas.setting import setting
+from fedbus.bus.schemas.values import Frozen, Ref
+
+NO_LAST_ROUND = 1_000_000
+"""The ``rounds`` of a run that goes on until somebody cancels it. At a round a minute, they last about two years."""
+MAX_PLACES = 1_000
+"""Most visitors in a round."""
+VISITOR_ROUNDS = 3
+"""Most updates in which a page trains one example."""
+SURVIVED_FAILURES = frozenset({"too_few", "unusable_sum", "helper_missing", "helper_refused", "went_back"})
+"""Codes of ``round.failed`` after which a run with visitors goes on. A single visitor can cause some of them."""
+NO_FORM = "the form starts runs whose data are on the server"
+
+
+class VisitorSpec(Frozen):
+    """How visitors fill a round."""
+
+    places: int = setting(
+        ...,
+        "Learn from the visitors of a page, who keep their examples. Each round waits for so many. The run needs no "
+        "data, and has no last round by default.",
+        ge=1,
+        le=MAX_PLACES,
+        option="--visitors",
+        is_main=True,
+        why_no_form=NO_FORM,
+    )
+    per_address: int | None = setting(
+        None,
+        "Most visitors of a round at one network address. Raise it for a school or an office.",
+        ge=1,
+        le=MAX_PLACES,
+        default_text="fewer than half of the quorum, but at least 1",
+        option="--visitors-per-address",
+        why_no_form=NO_FORM,
+    )
+    period_s: float | None = setting(
+        None,
+        "Seconds after which a round closes with its quorum of visitors.",
+        gt=0,
+        le=86_400,
+        why_no_option="--period sets it",
+    )
+    has_held_out: bool = setting(
+        False, "Whether the server evaluates each model.", why_no_option="the held-out data determine it"
+    )
+
+
+def as_table(given: Any) -> Any:
+    """Return the table ``visitors`` for a number of places. Other values pass."""
+    return {"places": given} if type(given) is int else given
+
+
+def place_name(user: str, number: int) -> str:
+    """Return the user of a place's task in a round. Each round has new names, because other people take its places."""
+    return f"{user}-r{number}"
+
+
+class Places(Frozen):
+    """The newest round of an open run with visitors."""
+
+    round: int = Field(ge=0, description="number of the round; 0 until the operator starts the first one")
+    count: int = Field(ge=1, description="number of its places")
+    taken: int = Field(ge=0, description="places that have an update")
+    max_examples: int = Field(ge=1, description="most examples that a visitor trains for one update")
+
+
+class SharedModel(Frozen):
+    """The response to ``GET /runs/{run}/model``: the model that pages use now."""
+
+    artifacts: Ref = Field(description="JSON object: the manifest, whose files are the same in all rounds")
+    weights: Ref = Field(description="raw little-endian float32: the trained parameters")
+    round: int = Field(ge=0, description="round that made them; 0 for the base model; falls if the operator goes back")
+    is_open: bool = Field(description="false once the run has ended")
+    places: Places | None = Field(default=None, description="only for an open run with visitors")
