@@ -311,9 +311,6 @@ UNUSED = {
 }
 """The fields that the page neither checks nor keeps, of the other classes. A new field is read unless it is here."""
 
-REQUIRED = ("Task.shard",)
-"""Fields that are optional only in Python. Only sites get tasks without examples."""
-
 _FIXED_POINT = "list(integer(-(2 ** 20), 2 ** 20), 1, 361)"
 _CLASSES = f"list(text(null, {MAX_CLASS_NAME}), 2)"
 _MATRIX = f"list(list(integer(0), 1, {MAX_CLASSES}), 1, {MAX_CLASSES})"
@@ -323,7 +320,6 @@ CHECKS = {
     **dict.fromkeys(("AttackSpec.kind", "ColumnSummary.type", "LabellingSpec.provider", "Progress.phase"), "text()"),
     **dict.fromkeys(("RoundClosed.reason", "RoundFailed.code", "UpdateRejected.code"), "text()"),
     **dict.fromkeys(("UserEvaluated.problem", "UserJoined.problem"), "text()"),
-    "Task.shard": "Ref",
     # A client can report a negative class.
     **dict.fromkeys(("Photo.before", "Photo.after"), "real"),
     # Earlier versions wrote other values here, or none.

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from pydantic import TypeAdapter
-from typescript_modules import CHECKS, MODULES, ONLY, REFS, RENAMED, REQUIRED, UNUSED  # beside this script
+from typescript_modules import CHECKS, MODULES, ONLY, REFS, RENAMED, UNUSED  # beside this script
 from written_page import keep
 
 FOLDER = Path(__file__).resolve().parents[1] / "browser_client" / "src" / "schemas" / "generated"
@@ -134,7 +134,7 @@ class Writer:
                     self._checked_class(word)
         else:
             check = self._check(schema)
-        if _is_required(owner, key) or f"{name}.{key}" in REQUIRED or check.startswith("optional("):
+        if _is_required(owner, key) or check.startswith("optional("):
             return check
         default = schema["default"]
         if default is None:

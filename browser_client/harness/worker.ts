@@ -112,7 +112,7 @@ async function run({ tasks, threads, engine: wanted, cycles, placement, ...more 
     }
     const { engine, layers: name }: OpenEngine = opened;
     const kind = taskTypeOf(spec)(manifest.model);
-    const shard = kind.decode(await objects.get(task.shard));
+    const shard = kind.decode(await objects.get(task.shard!));
     const base = new Float32Array((await objects.get(spec.base_model)).buffer);
     if (cycles > 0) {
       const first = shard.inputs().slice(0, shard.inputs().length / shard.count);

@@ -113,6 +113,7 @@ export class Client {
   #lastAccepted: ActiveTask | null = null;
   #maskedProgressAt = -Infinity;
   #hasRefused = false;
+  #maxTasks = MAX_TASKS;
 
   constructor(
     private readonly trainer: Trainer,
@@ -148,6 +149,21 @@ export class Client {
   pause(): void {
     this.#stopTraining('the client paused');
     this.onChange();
+  }
+
+  /** Hold at most so many tasks from now on. With 0, also abandon those that the client has. */
+  limitTasks(count: number): void {
+    if (count === this.#maxTasks) return;
+    this.#maxTasks = count;
+    if (count === 0) {
+      for (const task of [...this.#tasks.values()]) {
+        this.#drop(task.lease);
+        this.#returnTask(task, 'the client paused');
+      }
+      // Only the end of its connection withdraws a request.
+      if (this.#isTaskRequested) this.reconnect();
+    }
+    if (this.#connection.state !== 'closed') this.#proceed();
   }
 
   /** Announce that the page is closing, so that the gateway reassigns the tasks immediately. */
@@ -350,7 +366,7 @@ export class Client {
       this.trainer.post({ type: 'run', lease: next.lease, task: next.task });
     }
     const untrained = tasks.filter(({ stage }) => stage !== 'uploading').length;
-    const hasRoom = untrained < MAX_UNTRAINED_TASKS && tasks.length < MAX_TASKS;
+    const hasRoom = untrained < MAX_UNTRAINED_TASKS && tasks.length < this.#maxTasks;
     if (this.view.running && hasRoom && !this.#isTaskRequested && this.#connection.state === 'open') {
       this.#isTaskRequested = true;
       this.#connection.send({ type: 'ready' });

@@ -33,6 +33,8 @@ export interface ConnectionOptions {
   readonly resume: () => readonly string[];
   /** The fields of `hello` that the gateway knows, if it may be older than this client. It rejects others. */
   readonly helloFields?: readonly string[];
+  /** True if the client trains only its own examples. It then gets places of visitors, and no other tasks. */
+  readonly isVisitor?: boolean;
   readonly onWelcome: (welcome: Welcome) => void;
   readonly onMessage: (message: Exclude<ServerMessage, Welcome>) => void;
   readonly onState: (state: ConnectionState) => void;
@@ -123,7 +125,12 @@ export class Connection implements UploadChannel {
       const { token, client } = this.options;
       const [engine, resume, speed] = [this.options.engine(), this.options.resume(), this.options.speed()];
       const about = { token, client, engine, resume, speed, methods: true, protection: true } as const;
-      const hello: ClientMessage = { type: 'hello', protocol: PROTOCOL_VERSION, ...about };
+      const hello: ClientMessage = {
+        type: 'hello',
+        protocol: PROTOCOL_VERSION,
+        ...about,
+        ...(this.options.isVisitor && { visitor: true }),
+      };
       this.#transmit(JSON.stringify(hello, this.options.helloFields?.slice()));
     };
     socket.onmessage = (event: MessageEvent) => this.#receive(event.data);

@@ -15,7 +15,7 @@ export interface TabOptions
   extends
     Pick<Settings, 'gateway' | 'token' | 'client' | 'threads'>,
     Omit<EngineSettings, 'threads'>,
-    Pick<ConnectionOptions, 'helloFields'> {
+    Pick<ConnectionOptions, 'helloFields' | 'isVisitor'> {
   readonly keepsScreenOn: boolean;
   /** Start a worker that runs `serve`. */
   readonly makeWorker: (name: 'trainer' | 'ticker') => WorkerLike;
@@ -36,6 +36,7 @@ export class TabClient {
   readonly #client: Client;
   readonly #ticker: RestartingWorker;
   readonly #keepsScreenOn: boolean;
+  readonly #isVisitor: boolean;
   #lastBusy = 0;
 
   /** Start the workers. The client connects only after `start`. */
@@ -55,6 +56,8 @@ export class TabClient {
       onChange,
       onTerms,
     );
+    this.#isVisitor = settings.isVisitor ?? false;
+    if (this.#isVisitor) this.#client.limitTasks(0);
     this.screen = new ScreenLock(onChange);
     this.#ticker = new RestartingWorker(
       () => makeWorker('ticker'),
@@ -108,10 +111,11 @@ export class TabClient {
     this.trainer.post({ type: 'policy', policy });
   }
 
-  /** Train on the person's own examples once a round. With null, train only on the users' examples again. */
+  /** Train on the person's own examples once a round. Null ends this, and a visitor then returns its place. */
   trainOn(own: OwnExamples | null): void {
     this.view.ownProblem = '';
     this.trainer.post({ type: 'own', examples: own });
+    if (this.#isVisitor) this.#client.limitTasks(own === null ? 0 : 1);
   }
 
   /** Return the message that the client gets in place of one from the gateway. */

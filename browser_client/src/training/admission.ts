@@ -15,7 +15,7 @@ import { type Packing, packingOf } from './packing';
 
 export class Admission {
   policy: Policy = NO_DEMANDS;
-  /** The examples to train on instead of one user's examples in each round. */
+  /** The examples to train on in a place, or instead of one user's examples in each round. */
   own: OwnExamples | null = null;
   /** The rounds of plain runs that have already trained on the person's examples. */
   readonly #plainRounds = new Set<string>();
@@ -41,35 +41,45 @@ export class Admission {
 
   /**
    * Return the person's examples if this task may use them, and count that. With null, the tab trains on the user's
-   * examples as any other tab does, so the gateway does not learn the reason. Throws RefusalError for a task that is
-   * bound to this device, unless the person has added examples for such tasks.
+   * examples as any other tab does, so the gateway does not learn the reason. Throws for a place that they cannot fill.
    */
-  async ownFor({ run, round, holder }: Task, spec: TaskSpec, terms: Terms | null): Promise<OwnExamples | null> {
+  async ownFor(task: Task, spec: TaskSpec, terms: Terms | null): Promise<OwnExamples | null> {
     const { own } = this;
-    if (holder) {
-      if (own?.run === null && terms === null) return own;
-      throw new RefusalError('this device has no examples for it');
+    const isPlace = task.shard === null;
+    if (own === null || !(own.run === task.run || (own.run === null && isPlace))) {
+      if (isPlace) throw new RefusalError('this device has no examples for it');
+      return null;
     }
-    if (own === null || own.run !== run) return null;
-    if (!isSameTerms(own.terms, terms)) return this.#unused('the run has other terms than those that you agreed to');
-    if (own.isPublic && (spec.has_control || spec.personal.length > 0 || spec.ditto > 0)) {
-      return this.#unused("they would shape a user's personal model or correction, which other visitors can download");
-    }
-    if (terms === null) {
-      if (this.#plainRounds.has(`${run}/${round}`) || own.usedRounds?.includes(round)) return null;
-      this.#plainRounds.add(`${run}/${round}`);
-      return own;
-    }
-    const weakness = whyTooWeak(terms);
-    if (weakness !== null) return this.#unused(weakness);
-    const claim = await this.claim(round, terms).catch(() => null);
-    if (claim === null) return this.#unused('this browser cannot store how often they were used');
-    if (claim === 'spent') return this.#unused("this device has taken part as often as the run's terms allow");
-    return claim === 'granted' ? own : null;
+    const answer = await this.#mayUse(own, task, spec, terms);
+    if (answer === true) return own;
+    if (isPlace) throw answer ? new RefusalError(answer) : new Error('this browser has already trained in this round');
+    if (answer) this.onOwnUnused(answer);
+    return null;
   }
 
-  #unused(reason: string): null {
-    this.onOwnUnused(reason);
-    return null;
+  /** Return whether this round may use the examples, or the reason why no round may. */
+  async #mayUse(
+    own: OwnExamples,
+    { run, round, shard }: Task,
+    spec: TaskSpec,
+    terms: Terms | null,
+  ): Promise<boolean | string> {
+    if (!isSameTerms(own.terms, terms)) return 'the run has other terms than those that you agreed to';
+    if (own.isPublic && (spec.has_control || spec.personal.length > 0 || spec.ditto > 0)) {
+      return "they would shape a user's personal model or correction, which other visitors can download";
+    }
+    if (terms === null) {
+      // The gateway accepts one update of a visitor in each round, so a lost place can be trained again.
+      if (shard === null) return true;
+      if (this.#plainRounds.has(`${run}/${round}`) || own.usedRounds?.includes(round)) return false;
+      this.#plainRounds.add(`${run}/${round}`);
+      return true;
+    }
+    const weakness = whyTooWeak(terms);
+    if (weakness !== null) return weakness;
+    const claim = await this.claim(round, terms).catch(() => null);
+    if (claim === null) return 'this browser cannot store how often they were used';
+    if (claim === 'spent') return "this device has taken part as often as the run's terms allow";
+    return claim === 'granted';
   }
 }

@@ -1,17 +1,15 @@
 /**
- * Training on examples that the person at this browser has added. They replace one user's examples in each round. The
- * examples never leave the browser; the update trained on them does.
+ * Training on examples that the person at this browser has added. The examples never leave the browser; the update
+ * trained on them does.
  *
- * Adding a user for the person would change the quorum whenever a tab opens or closes. The update has the weight of the
- * replaced user, so a client gains no weight by claiming more examples.
- *
- * A task with a `holder` is bound to this device. Its user is the person, and its shard is only a stand-in.
+ * A task without a shard is a visitor's place, and only such examples can fill it. In a run of simulated users, they
+ * replace one user's examples in each round, and the update has the weight of that user.
  */
 import type { Terms } from '../privacy/policy';
 import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
 
 export interface OwnExamples {
-  /** The run that may use the examples, or null for the tasks of any run that are bound to this device. */
+  /** The run that may use the examples, or null for the places of any run. */
   readonly run: string | null;
   /** The terms that the person has seen and agreed to, or null for a plain run. No other terms get the examples. */
   readonly terms: Terms | null;
@@ -25,6 +23,30 @@ export interface OwnExamples {
   readonly usedRounds?: readonly number[];
   /** Factor on the update. A lesson shows with it what a cheat can do. */
   readonly scale?: number;
+  /** What earlier places have found. Without it, an update reports no corrections. */
+  readonly verdicts?: Verdicts;
+}
+
+/** How well the run's models have predicted a visitor's examples before the first training on them. */
+export interface Verdicts {
+  /** For each example of the shard, whether the prediction was wrong. Null for a new example. */
+  readonly wasWrong: readonly (boolean | null)[];
+  /** The numbers of all predicted examples and of the wrong ones, including those outside the shard. */
+  readonly judged: number;
+  readonly corrected: number;
+}
+
+/** Add the new examples to a visitor's totals. Only an example's first prediction counts as right or wrong. */
+export function withVerdicts(metrics: UpdateMetrics, { labels, verdicts }: OwnExamples): UpdateMetrics {
+  if (verdicts === undefined) return metrics;
+  const wrong = verdicts.wasWrong.map((was, at) => was ?? metrics.predictions[at] !== labels[at]);
+  const added = wrong.filter((_, at) => verdicts.wasWrong[at] === null);
+  return {
+    ...metrics,
+    mismatched_images: wrong.filter(Boolean).length,
+    judged: verdicts.judged + added.length,
+    corrected: verdicts.corrected + added.filter(Boolean).length,
+  };
 }
 
 /** A possible class of an example. `share` is its probability, from 0 to 1. */
@@ -48,13 +70,13 @@ export function bestGuesses(logits: Float32Array, top = 3): readonly Guess[] {
 
 /**
  * Remove everything from the metrics that depends on the person's examples, except how much and how long they were
- * trained on. `examples` is the number of labelled examples that they replaced.
+ * trained on, and a visitor's totals. Where they replace a user's examples, `examples` is the number of those.
  */
 export function withoutExampleData(metrics: UpdateMetrics, task: Task): UpdateMetrics {
   return {
     ...metrics,
     predictions: [],
-    examples: task.labels.filter((label) => label !== null).length,
+    examples: task.shard === null ? metrics.examples : task.labels.filter((label) => label !== null).length,
     mismatched_images: 0,
     loss_first: null,
     loss_last: null,

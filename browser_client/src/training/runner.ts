@@ -12,7 +12,7 @@ import { EnginePool, Interrupted, type Job, type PoolOptions, yieldToEvents } fr
 import { Features } from './features';
 import { type Shard, type TaskType, taskTypeOf } from './kind';
 import { forwardBatch, parseManifest } from './manifest';
-import { bestGuesses, type OwnExamples } from './own_examples';
+import { bestGuesses, type OwnExamples, withVerdicts } from './own_examples';
 import { logitsOf } from './selection';
 import { type OnProgress, runTask } from './task';
 import type { TrainerCommand, TrainerEvent } from './trainer';
@@ -91,11 +91,11 @@ export class TaskRunner {
     const { spec, manifest, taskType, base, control, personal } = round;
     const { terms, pack } = await this.#admission.admit(task, spec);
     // Load the user's examples even if they are replaced. Otherwise a gateway that withholds them would see who has
-    // own ones. A bound task has only a stand-in, and is refused without own ones.
-    const usersShard = task.holder ? null : await this.#shardBytes(task);
+    // own ones.
+    const usersShard = task.shard && (await this.#shardBytes(task.run, task.shard));
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
-    const id = `${spec.artifacts.sha256} ${task.shard.sha256}`;
+    const id = `${spec.artifacts.sha256} ${task.shard?.sha256}`;
     const shard = own === null ? { ...taskType.decode(usersShard!), id } : this.#shardOf(own, round);
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
@@ -127,7 +127,10 @@ export class TaskRunner {
     });
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
-    const metrics = { ...result.metrics, fetch_s: (ready - started) / 1000 };
+    const metrics = {
+      ...(own ? withVerdicts(result.metrics, own) : result.metrics),
+      fetch_s: (ready - started) / 1000,
+    };
     const upload = await pack({ ...result, metrics }, own !== null);
     const sha256 = await sha256Hex(upload.bytes);
     // The person may have demanded more during the training.
@@ -136,7 +139,7 @@ export class TaskRunner {
   }
 
   /** Return a user's shard. Reading and verifying photos again takes a third of a task whose features are known. */
-  async #shardBytes({ run, shard }: Task): Promise<Uint8Array<ArrayBuffer>> {
+  async #shardBytes(run: string, shard: Ref): Promise<Uint8Array<ArrayBuffer>> {
     if (this.#kept.run !== run) {
       this.#shards.clear();
       this.#kept = { run, bytes: 0 };
@@ -162,7 +165,7 @@ export class TaskRunner {
   }
 
   /**
-   * From now on train on these examples instead of one user's examples in each round. Null ends this, and deletes what
+   * From now on train on these examples once in each round. Null ends this, and deletes what
    * the frozen layers have computed for the person.
    */
   trainOn(own: OwnExamples | null): void {
@@ -212,8 +215,8 @@ export class TaskRunner {
 }
 
 /** Return the objects that only this task of its round needs. */
-function ownObjects({ shard, state, holder }: Task): readonly Ref[] {
-  return [holder ? null : shard, state].filter((ref) => ref !== null);
+function ownObjects({ shard, state }: Task): readonly Ref[] {
+  return [shard, state].filter((ref) => ref !== null);
 }
 
 interface RoundInputs {

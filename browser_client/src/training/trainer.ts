@@ -36,7 +36,7 @@ export type TrainerCommand =
   | { readonly type: 'run'; readonly lease: string; readonly task: Task }
   /** Abandon the task if it is running. */
   | { readonly type: 'drop'; readonly lease: string }
-  /** Train on this person's own examples instead of one user's examples in each round. Null ends this. */
+  /** Train on this person's own examples once in each round. Null ends this. */
   | { readonly type: 'own'; readonly examples: OwnExamples | null }
   /**
    * Predict the `top` classes of the examples in a shard with the model of a round. Null stands for the shard of the

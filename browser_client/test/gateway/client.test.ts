@@ -143,6 +143,18 @@ describe('the client', () => {
     expect(idle.sockets).toHaveLength(0);
   });
 
+  test('as a visitor holds one place, and gives up place and request without examples', () => {
+    client.limitTasks(1);
+    assign('a');
+    client.limitTasks(0);
+    expect(trainer.received().at(-1)).toBe('drop a');
+    client.limitTasks(1);
+    expect(network.socket.types()).toEqual(['hello', 'ready', 'task.failed', 'ready']);
+    client.limitTasks(0);
+    network.welcome();
+    expect(network.socket.types()).toEqual(['hello']);
+  });
+
   test('requests one task, and the next one while the first is training', () => {
     expect(network.socket.types()).toEqual(['hello', 'ready']);
     assign('a');

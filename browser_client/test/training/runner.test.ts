@@ -364,7 +364,7 @@ describe('the task runner', () => {
     expect(setup.results.names.size).toBe(stored);
   });
 
-  test('trains bound tasks of any run on the person’s examples, and never on their stand-in', async () => {
+  test('trains places of any run on the person’s examples', async () => {
     const setup = new Setup();
     const files = { prefix: setup.put('frozen'), weights: setup.put('the weights') };
     const memory = { parameters: 100, forward_per_image: 2 ** 20, step_per_image: 10 };
@@ -374,7 +374,7 @@ describe('the task runner', () => {
         { files, memory, engines: { counting: ['prefix', 'weights'] } },
       );
     const train = async (run: string): Promise<number | string> => {
-      await setup.runner.run(run, { ...setup.task([1], spec(run)), run, holder: 'me' });
+      await setup.runner.run(run, { ...setup.task([1], spec(run)), run, shard: null, labels: [] });
       const last = setup.events.at(-1)!;
       return last.type === 'done' ? new Float32Array(last.bytes.buffer)[0]! : last.type;
     };
@@ -382,13 +382,16 @@ describe('the task runner', () => {
     const shard = shardOf({ count: 2, height: 1, width: 1, channels: 1, data: Uint8Array.of(8, 9) });
     const own = { run: null, terms: null, shard, labels: [1, 1] };
     expect(await train('a')).toBe('refused');
-    setup.runner.trainOn({ ...own, run: 'b' });
+    setup.runner.trainOn({ ...own, run: 'a' });
     expect(await train('b')).toBe('refused');
     setup.runner.trainOn(own);
-    expect(setup.fetched).not.toContain(setup.task([1]).shard.sha256);
     await setup.runner.guess({ type: 'guess', id: 1, spec: spec('c'), shard: null, top: 1 });
     expect(setup.events.at(-1)).toMatchObject({ guesses: [[{ index: 0 }], [{ index: 0 }]] });
     expect([await train('c'), await train('d')]).toEqual([2, 2]);
+    setup.runner.trainOn({ ...own, verdicts: { wasWrong: [false, null], judged: 5, corrected: 3 } });
+    await train('d');
+    const metrics = { examples: 2, judged: 6, corrected: 4, mismatched_images: 0, predictions: [] };
+    expect(setup.events.at(-1)).toMatchObject({ metrics });
     setup.runner.trainOn({ ...own, scale: 5 });
     setup.fetched.length = 0;
     expect(await train('e')).toBe(10);

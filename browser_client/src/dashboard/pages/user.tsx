@@ -294,7 +294,7 @@ const NoExamples = (props: { isForbidden: boolean; isFromFile: boolean; problem:
 
 async function load(run: OpenRun, assignment: Entry, manifest: Manifest): Promise<LoadedTask | null> {
   const task = fullData(assignment, Task);
-  const [spec, shard] = await Promise.all([run.object(task.spec), run.object(task.shard)]);
+  const [spec, shard] = await Promise.all([run.object(task.spec), task.shard && run.object(task.shard)]);
   if (spec === null || shard === null) return null;
   const parsed = parseJson(spec, TaskSpec, 'spec');
   return { task, spec: parsed, exhibit: taskTypeOf(parsed)(manifest.model).decode(shard).exhibit };

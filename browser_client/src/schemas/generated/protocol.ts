@@ -13,7 +13,7 @@ export const Task = record({
   run: text(NAME),
   round: integer(0, 1_000_000),
   user: text(NAME),
-  shard: Ref,
+  shard: optional(Ref),
   labels: list(optional(integer(0)), 0, 50_000),
   spec: Ref,
   seed: integer(0, 4_294_967_295),
