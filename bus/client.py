@@ -19,7 +19,7 @@ from fedbus.bus.broker.stream_setup import prepare_streams
 from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import CaughtUp, Published, stored_events, without_conflicts
-from fedbus.bus.objects.gc import GarbageCollector
+from fedbus.bus.objects.gc import GarbageCollector, Rule
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.envelope import Event, Stored, new_event
@@ -225,18 +225,21 @@ class Bus:
         """Remove an event from the list of dead letters without handling it, and record the reason. Safe to repeat."""
         await settle(self.connection, dead_letter, reason)
 
-    async def delete_expired_objects(self, older_than_s: float, *, dry_run: bool = False) -> AsyncGenerator[Ref, None]:
+    async def delete_expired_objects(
+        self, older_than_s: float, *, dry_run: bool = False, rule: Rule | None = None
+    ) -> AsyncGenerator[Ref, None]:
         """Delete expired objects, and yield their references.
 
         An object expires if no event refers to it, directly or through a JSON document, and it was last put at least
         ``older_than_s`` seconds ago. Choose an age well above the longest time between storing an object and publishing
-        the event that refers to it, broker outages included. With ``dry_run`` nothing is deleted.
+        the event that refers to it, broker outages included. With ``dry_run`` nothing is deleted. A ``rule`` can also
+        release objects that events refer to.
 
         Raises:
             ObjectCorruptError, ObjectTimeoutError: a JSON document that events refer to cannot be read, so its own
                 references are unknown. Nothing more is deleted.
         """
-        collector = GarbageCollector(self.connection, self.objects)
+        collector = GarbageCollector(self.connection, self.objects, rule)
         for entry in await collector.expired(older_than_s):
             if dry_run or await collector.delete(entry):
                 yield ref_of(entry.meta)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import BrokerDiscovery, dashboard_url
+from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
@@ -247,7 +248,7 @@ class Run:
         Raises:
             RecordingNameError: The file name has another extension.
         """
-        await record(self._bus, self.name, Path(path))
+        await record(self._bus, self.name, Path(path), expired=expired_in)
         return load_recording(path)
 
     async def _follow(self) -> None:

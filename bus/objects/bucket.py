@@ -310,6 +310,7 @@ class Bucket:
             return False
         for nuid in sorted(uploads):
             await self.delete_upload(nuid, reason, name=entry.meta.name)
+            self._names.pop(nuid, None)
         # Purge only up to the marker, to keep an object of this name that was put meanwhile.
         await self._purge(subject, through=marker)
         return True

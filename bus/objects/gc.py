@@ -1,4 +1,4 @@
-"""Delete objects that no event refers to.
+"""Delete objects that no event refers to, or that a ``Rule`` has released.
 
 Every text in an event that looks like a SHA-256 counts as a reference, even if the event is not valid for this version.
 JSON documents that events refer to are searched in the same way. For example, a dataset refers to its examples.
@@ -18,6 +18,7 @@ import json
 import logging
 import re
 from collections.abc import Iterable
+from typing import Protocol
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import read_stored
@@ -27,24 +28,40 @@ from fedbus.bus.objects.bucket import ObjectEntry
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.envelope import parse_event
-from fedbus.bus.schemas.payload import references
+from fedbus.bus.schemas.payload import Payload, references
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 _DIGEST = re.compile(rb"[0-9a-f]{64}")
 """A SHA-256 in hex, anywhere in a message."""
 _OWN_NAME = re.compile(r"sha256-[0-9a-f]{64}")
 """Names that fedbus gives to objects. Others belong to other programs and are kept."""
-_REASON = "no event refers to it"
-"""Reason that is recorded with each deletion."""
+_UNUSED, _RELEASED = "no event refers to it", "its events no longer need it"
+"""Reasons that are recorded with a deletion."""
 log = logging.getLogger(__name__)
 
 
-class GarbageCollector:
-    """One garbage collection: ``expired`` finds the objects that may be deleted, ``delete`` deletes one."""
+class Rule(Protocol):
+    """Decides how long some events keep their objects. The documents of these events are not searched."""
 
-    def __init__(self, connection: BrokerConnection, objects: ObjectStore) -> None:
+    released: set[str]
+    """Digests that a taken event no longer needs. The collector removes those that are gone or still needed."""
+
+    def take(self, data: Payload, digests: list[str]) -> bool:
+        """Apply the next event with the digests that it names. Return False if it keeps them forever."""
+
+    def kept(self) -> set[str]:
+        """Return the digests that the taken events still need."""
+
+
+class GarbageCollector:
+    """``expired`` finds the objects that may be deleted, ``delete`` deletes one. Discard it after an error."""
+
+    def __init__(self, connection: BrokerConnection, objects: ObjectStore, rule: Rule | None = None) -> None:
         self._connection = connection
         self._objects = objects
+        self._rule = rule
+        self._kept: set[str] = set()
+        """Digests that the rule keeps for now."""
         self._read_up_to = 0
         """Sequence of the last event whose references were marked."""
         self._needed: set[str] = set()
@@ -54,10 +71,10 @@ class GarbageCollector:
         self._is_json: dict[str, bool] = {}
         """Whether an object is a JSON document, by digest."""
 
-    async def expired(self, older_than_s: float) -> list[ObjectEntry]:
-        """Return the objects that no event refers to and that were last put at least ``older_than_s`` seconds ago.
+    async def expired(self, older_than_s: float, *, only_released: bool = False) -> list[ObjectEntry]:
+        """Return the objects that no event needs and that were last put at least ``older_than_s`` seconds ago.
 
-        Objects whose names fedbus did not choose are kept.
+        Objects whose names fedbus did not choose are kept. With ``only_released``, so are those without any event.
 
         Raises:
             ObjectCorruptError, ObjectTimeoutError: a needed document cannot be read, so its references are unknown.
@@ -65,6 +82,7 @@ class GarbageCollector:
         """
         now = await self._objects.bucket.now()
         old: list[ObjectEntry] = []
+        self._is_json.clear()
         for entry in await self._objects.bucket.entries():
             if not _OWN_NAME.fullmatch(entry.meta.name):
                 continue
@@ -73,23 +91,34 @@ class GarbageCollector:
             if (now - entry.stored_at).total_seconds() >= older_than_s:
                 old.append(entry)
         await self._mark_new_references()
-        return [entry for entry in old if not self._is_needed(entry)]
+        if self._rule is not None:
+            self._rule.released &= self._is_json.keys() - self._needed - self._kept
+        return [entry for entry in old if (self._is_released(entry) if only_released else not self._is_needed(entry))]
 
     async def delete(self, entry: ObjectEntry) -> bool:
         """Delete an expired object, unless a new event refers to it or it was put again meanwhile."""
         await self._mark_new_references()
-        return not self._is_needed(entry) and await self._objects.bucket.delete(entry, _REASON)
+        reason = _RELEASED if self._is_released(entry) else _UNUSED
+        return not self._is_needed(entry) and await self._objects.bucket.delete(entry, reason)
+
+    def _is_released(self, entry: ObjectEntry) -> bool:
+        return self._rule is not None and ref_of(entry.meta).sha256 in self._rule.released
 
     def _is_needed(self, entry: ObjectEntry) -> bool:
-        return ref_of(entry.meta).sha256 in self._needed
+        return (digest := ref_of(entry.meta).sha256) in self._needed or digest in self._kept
 
     async def _mark_new_references(self) -> None:
         """Read the events since the last call, and mark the objects that they refer to as needed."""
         stored = read_stored(self._connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
-                await self._mark(_digests(message.data), set(_documents_of(message.data)))
+                digests, data = _digests(message.data), _payload_of(message.data)
+                if data is None:
+                    await self._mark(digests, set())
+                elif self._rule is None or not self._rule.take(data, digests):
+                    await self._mark(digests, {each.ref.sha256 for each in references(data) if each.document})
                 self._read_up_to = message.sequence
+        self._kept = self._rule.kept() if self._rule else set()
 
     async def _mark(self, digests: Iterable[str], documents: set[str]) -> None:
         """Mark objects as needed, and those that the JSON documents among them refer to.
@@ -130,10 +159,8 @@ def _digests(data: bytes) -> list[str]:
     return [digest.decode() for digest in _DIGEST.findall(data)]
 
 
-def _documents_of(body: bytes) -> list[str]:
-    """Return the digests of the JSON documents that an event's schema declares, whatever media type they have."""
+def _payload_of(body: bytes) -> Payload | None:
     try:
-        data = parse_event(body).data
+        return parse_event(body).data
     except MalformedEventError:
-        return []
-    return [reference.ref.sha256 for reference in references(data) if reference.document is not None]
+        return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal, TypeVar
@@ -33,7 +33,7 @@ from fedbus.bus.recording.lines import (
     writing,
 )
 from fedbus.bus.schemas.envelope import Stored, event_of
-from fedbus.bus.schemas.payload import Reference, references
+from fedbus.bus.schemas.payload import Payload, Reference, references
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.bus.schemas.values import Ref
@@ -111,6 +111,7 @@ async def record(
     *,
     include: Literal["replay", "all"] = "replay",
     select: Select | None = None,
+    expired: Callable[[Iterable[Payload]], set[str]] = lambda events: set(),
     progress: Callable[[int, int], None] = lambda done, total: None,
 ) -> RecordingCounts:
     """Write a run, as far as it has got, to a ``.jsonl`` or ``.jsonl.gz`` file.
@@ -120,6 +121,7 @@ async def record(
 
     Args:
         select: returns the objects to record, instead of those that ``include`` names. The recording is a summary.
+        expired: returns the digests that these events name, but that the store need not have. They are left out.
         progress: called with the number of objects written so far, and the number of all.
 
     Raises:
@@ -135,7 +137,9 @@ async def record(
         raise FedbusError(
             f"there is no run called {run!r}", hint="check its name; the dashboard lists the existing runs"
         )
-    refs = await select(events) if select else [ref async for ref in read_needed_objects(bus, events, include)]
+    gone = expired(stored.event.data for stored in events)
+    refs = await select(events) if select else [ref async for ref in read_needed_objects(bus, events, include, gone)]
+    refs = [ref for ref in refs if ref.sha256 not in gone]
     path.parent.mkdir(parents=True, exist_ok=True)
     with writing(path) as file:
         for line in lines_before_objects(run, "summary" if select else include, events, len(refs)):
@@ -184,12 +188,13 @@ def load_recording(path: Path) -> RecordingContent:
 
 
 async def read_needed_objects(
-    bus: EventBus, events: list[Stored], include: Literal["replay", "all"]
+    bus: EventBus, events: list[Stored], include: Literal["replay", "all"], gone: Container[str] = ()
 ) -> AsyncIterator[Ref]:
     """Yield the objects that a recording of these events contains, each once, in the order of the references.
 
     This includes objects that JSON documents refer to. Bulk objects, such as training examples, are yielded only with
     ``include="all"``, after the other objects of the same event. Objects that never leave an edge site are left out.
+    So are the digests in ``gone``.
     """
     seen: set[str] = set()
     followed: set[str] = set()
@@ -201,7 +206,7 @@ async def read_needed_objects(
                 continue
             reference = (waiting or bulk).popleft()
             ref = reference.ref
-            if ref.site:
+            if ref.site or ref.sha256 in gone:
                 continue
             if ref.sha256 not in seen:
                 seen.add(ref.sha256)

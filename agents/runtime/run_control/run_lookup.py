@@ -5,13 +5,22 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
+from itertools import groupby
 from typing import Literal
 
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import (
+    EvaluationFailed,
+    ModelEvaluated,
+    ModelPublished,
+    RoundPlanned,
+    RunFinished,
+    RunStarted,
+)
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import criterion_text
+from fedbus.agents.runtime.retention import expired_in
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.envelope import Stored
@@ -120,11 +129,12 @@ async def first_event(bus: EventBus, run: str) -> Stored | None:
 
 @dataclass(frozen=True)
 class RunModels:
-    """The models of a run by round, with the scores of the evaluated ones."""
+    """The models of a run by round, with the scores of the evaluated ones. ``expired`` rounds had one once."""
 
     run: str
     models: Mapping[int, Ref]
     scores: Mapping[int, ScoredRound]
+    expired: Collection[int] = ()
 
     @property
     def best(self) -> ScoredRound | None:
@@ -147,7 +157,8 @@ class RunModels:
             return best.round
         number = max(self.models) if choice is None else choice
         if number not in self.models:
-            raise ModelUnknownError(f"{self.run} has no model of round {number}", hint=f"it has {listed(self.models)}")
+            lacks = "no longer keeps the" if number in self.expired else "has no"
+            raise ModelUnknownError(f"{self.run} {lacks} model of round {number}", hint=f"it has {listed(self.models)}")
         return number
 
     def warning(self, number: int) -> str:
@@ -169,14 +180,17 @@ class RunModels:
 async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     """Return the models that a run has so far. Its base model is round 0."""
     models, scores = {0: started.base_model}, dict[int, ScoredRound]()
-    for item in await events_so_far(bus, started.run, ModelPublished, ModelEvaluated):
+    events = await events_so_far(bus, started.run, RoundPlanned, ModelPublished, ModelEvaluated, EvaluationFailed)
+    for item in events:
         if isinstance(data := item.event.data, ModelPublished):
             models.setdefault(data.round, data.model)
         elif isinstance(data, ModelEvaluated):
             for scored in rounds_in(data):
                 if scored.users or scored.round not in scores:
                     scores[scored.round] = scored
-    return RunModels(started.run, models, scores)
+    gone = expired_in([started, *(item.event.data for item in events)])
+    kept = {number: model for number, model in models.items() if model.sha256 not in gone}
+    return RunModels(started.run, kept, scores, models.keys() - kept.keys())
 
 
 def listed(models: Collection[int]) -> str:
@@ -184,5 +198,5 @@ def listed(models: Collection[int]) -> str:
     rounds = sorted(set(models) - {0})
     if not rounds:
         return "only round 0, the base model"
-    spans = f"{rounds[0]} to {rounds[-1]}" if len(rounds) > 2 and rounds[-1] - rounds[0] == len(rounds) - 1 else ""
-    return f"0 (its base), {spans or ', '.join(map(str, rounds))}"
+    spans = [[str(number) for _, number in span] for _, span in groupby(enumerate(rounds), lambda at: at[1] - at[0])]
+    return "0 (its base), " + ", ".join(f"{it[0]} to {it[-1]}" if len(it) > 2 else ", ".join(it) for it in spans)

@@ -9,6 +9,7 @@ from typing import Literal
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.run_lookup import find_models
 from fedbus.agents.tools.analysis.replay.outcome import first_start
 from fedbus.artifacts.errors import ModelExportError
@@ -42,8 +43,8 @@ async def record_run(
     This raises the same errors as ``fedbus.bus.recording.files.record``.
     """
     if include == "summary":
-        return await record(bus, run, path, select=partial(summary_objects, bus), progress=progress)
-    return await record(bus, run, path, include=include, progress=progress)
+        return await record(bus, run, path, select=partial(summary_objects, bus), expired=expired_in, progress=progress)
+    return await record(bus, run, path, include=include, expired=expired_in, progress=progress)
 
 
 async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:

@@ -32,6 +32,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.retention import first_kept_round
 from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
 from fedbus.agents.tools.analysis.replay.outcome import Replay, first_start
 from fedbus.agents.tools.analysis.replay.pooling import PoolingReplay
@@ -122,7 +123,7 @@ class Problem:
 class Verification:
     """Result of verifying a run: numbers of checked events, updates, models and examples, and the problems found.
 
-    Without updates, models are not computed again. ``privacy`` is that of ``Replay``.
+    Without updates, models are not computed again. ``privacy`` and ``first_round`` are those of ``Replay``.
     """
 
     events: int = 0
@@ -132,6 +133,7 @@ class Verification:
     problems: list[Problem] = field(default_factory=list)
     has_updates: bool = True
     privacy: str = ""
+    first_round: int = 1
 
 
 async def verify_run(bus: Bus, run: str) -> Verification:
@@ -176,6 +178,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
     if (started := first_start(events)) is None:
         result.problems.append(Problem("no_start", "the run has no run.started event"))
         return result
+    result.first_round = first_kept_round(started, events)
     # The replays get no objects, so they compare only events. ``_recompute`` reads the models and updates.
     aggregator, unused = AggregatorReplay(started, {}, has_updates=False), Replay(started.run)
     checks, dispatcher = [aggregator.check], DispatcherReplay(started, {})
@@ -190,12 +193,13 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
     recomputed: set[int] = set()
     for stored in events:
         data, found = stored.event.data, list[Problem]()
-        if result.has_updates and isinstance(data, ModelPublished):
+        has_updates = result.has_updates and getattr(data, "round", 0) >= result.first_round
+        if has_updates and isinstance(data, ModelPublished):
             made = await _recompute(driver, aggregator.run.round(data.round), result)
             if made is not None:
                 recomputed.add(data.round)
                 found += _contradictions(stored, made)
-        elif result.has_updates and isinstance(data, RoundFailed) and data.code == "unusable_sum":
+        elif has_updates and isinstance(data, RoundFailed) and data.code == "unusable_sum":
             decided = await driver.last_event(aggregator.run.round(data.round))
             if isinstance(decided, ModelPublished):
                 found += _contradictions(stored, "it failed with unusable_sum, but its uploads and sums give a model")
@@ -290,13 +294,15 @@ async def _check_round(
         result.problems.append(Problem("unsaid_refusal", text, rejection.sequence))
     if state.plan is None:
         return
+    accepted = state.accepted().values()
+    result.updates += len(accepted)
+    result.images += sum(len(pending.update.metrics.predictions) for pending in accepted)
+    if state.round < result.first_round:
+        return
     spec = await _document(objects, result, f"{where}: the spec", state.plan.spec, TaskSpec)
     if spec and budget.contradicts(state.plan, spec):
         text = f"{where}: clients got another norm or other statements than the events have"
         result.problems.append(Problem("protection", text))
-    accepted = state.accepted().values()
-    result.updates += len(accepted)
-    result.images += sum(len(pending.update.metrics.predictions) for pending in accepted)
     needed: list[tuple[str, Ref | None, int | None]] = []
     if not has_read_updates:
         needed += [(f"update of {one.update.user}", one.update.update, one.sequence) for one in accepted]

@@ -28,6 +28,7 @@ from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, Update
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.views.metric import metric_of
+from fedbus.agents.runtime.retention import first_kept_round
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
 from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, listed
 from fedbus.agents.tools.analysis.replay import HeldOut
@@ -37,6 +38,7 @@ from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
 from fedbus.data.wording import some_of
 
 Model = NDArray[np.float32]
@@ -187,25 +189,32 @@ def aggregate_again(
     started = recorded_start(events)
     is_same_strategy = changed.config.strategy == started.config.strategy
     run = RunAggregation(changed)
-    newest, state = started.base_model.sha256, None
+    first, newest, state = first_kept_round(started, events), "", None
     for stored in events:
         data = stored.event.data
-        if isinstance(data, ModelPublished) and data.round in run.rounds:
+        if isinstance(data, ModelPublished) and data.round in run.rounds and data.round >= first:
             aggregation = run.rounds[data.round]
             run.drop(data.round)
             plan = aggregation.required_plan()
-            if plan.base_model.sha256 != newest:
+            if not newest and is_same_strategy and plan.server_state is not None:
+                state = find_object(objects, plan.server_state)
+            elif plan.base_model.sha256 != newest:
                 # The operator chose another base model, which the server state does not fit.
                 state = None
-            elif data.round == 1 and is_same_strategy and plan.server_state is not None:
-                state = find_object(objects, plan.server_state)
             aggregated = AggregatedRound(data, aggregation, objects, state)
             yield aggregated
             newest, state = data.model.sha256, aggregated.server_state
             aggregation.release()
         for aggregation, event in run.deliveries(stored):
-            if not (isinstance(update := event.event.data, UpdateSubmitted) and update.user in without):
+            if _senders(started, event.event.data).isdisjoint(without):
                 aggregation.fold(event)
+
+
+def _senders(started: RunStarted, data: Payload) -> set[str]:
+    """Return the names that select an update: its user and its visitor. Other events have none."""
+    if not isinstance(data, UpdateSubmitted):
+        return set()
+    return {data.user, data.client} if started.config.visitors else {data.user}
 
 
 class OtherRound(NamedTuple):
@@ -254,8 +263,9 @@ class WhatIf:
         self.started = started
         self._events = recording.events
         self._objects = {**recording.objects, **examples_and_model(started, recording.objects)}
-        payloads = [stored.event.data for stored in recording.events]
-        self._users = {data.user for data in payloads if isinstance(data, UpdateSubmitted)}
+        self.first_round = first = first_kept_round(started, recording.events)
+        payloads = [stored.event.data for stored in recording.events if getattr(stored.event.data, "round", 0) >= first]
+        self._users = {name for data in payloads for name in _senders(started, data)}
         self.rounds = tuple(data.round for data in payloads if isinstance(data, ModelPublished))
 
     def start_of(self, other: OtherAggregation) -> RunStarted:

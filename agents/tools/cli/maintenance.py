@@ -8,11 +8,12 @@ from typing import Annotated
 
 import typer
 
+from fedbus.agents.runtime.retention import Retention
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.verify import Verification, verify_recording, verify_run
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.agents.tools.cli.run_source import NO_UPDATES, RunOrRecording, recording_path
+from fedbus.agents.tools.cli.run_source import KEPT_FROM, NO_UPDATES, RunOrRecording, recording_path
 from fedbus.bus.objects.store import FRESH_S
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import GC
@@ -36,6 +37,8 @@ def verify(run: RunOrRecording) -> None:
         raise typer.Exit(1)
     if not verdict.has_updates:
         console.print(NO_UPDATES, soft_wrap=True)
+    elif verdict.first_round > 1:
+        console.print(KEPT_FROM.format(verdict.first_round), soft_wrap=True)
     if verdict.privacy:
         console.print(verdict.privacy, soft_wrap=True)
     console.print("No problems found.")
@@ -60,11 +63,16 @@ async def gc(
     ] = 3_600,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only print what would be deleted.")] = False,
 ) -> None:
-    """Delete old objects that no event refers to, and the remains of interrupted uploads."""
+    """Delete old objects that no event refers to, and the remains of interrupted uploads.
+
+    Of a run without a last round, also delete the updates and most models of old rounds.
+    """
     async with connected("gc", writes=not dry_run, role=GC) as bus:
         writes = await bus.objects.collect_orphans(older_than, dry_run=dry_run)
         objects = size = 0
-        async with contextlib.aclosing(bus.delete_expired_objects(older_than, dry_run=dry_run)) as refs:
+        async with contextlib.aclosing(
+            bus.delete_expired_objects(older_than, dry_run=dry_run, rule=Retention())
+        ) as refs:
             async for ref in refs:
                 objects, size = objects + 1, size + ref.size
                 if dry_run:

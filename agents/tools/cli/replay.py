@@ -31,7 +31,7 @@ from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, Ot
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import given_settings, option_of
 from fedbus.agents.tools.cli.progress_bar import progress_bar
-from fedbus.agents.tools.cli.run_source import NO_UPDATES, recording_path
+from fedbus.agents.tools.cli.run_source import KEPT_FROM, NO_UPDATES, recording_path
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.recording.files import RecordingContent, load_recording
@@ -85,8 +85,8 @@ def replay(
         typer.Option(
             "--without",
             metavar="USER",
-            help="Show the models without the updates of this user. Repeat it for several, or use each to compare the "
-            "influence of all users on one round.",
+            help="Show the models without the updates of this user or visitor. Repeat it for several, or use each to "
+            "compare the influence of all users on one round.",
         ),
     ] = None,
     number: Annotated[
@@ -148,7 +148,7 @@ def replay(
     console.print(f"{recording.run}: {len(recording.events)} events")
     if recording.format < FORMAT:
         console.print(f"recorded in format {recording.format}; its events were converted to format {FORMAT}")
-    has = contents_of(recorded_start(recording.events))
+    has = contents_of(started := recorded_start(recording.events))
     for role in roles:
         if role == "labeller" and not has.labels:
             continue
@@ -162,9 +162,9 @@ def replay(
             f"{why_no_held_out}",
             soft_wrap=True,
         )
-    elif "evaluator" in roles and not has.held_out:
+    elif "evaluator" in roles and started.config.real_users:
         console.print("The scores were computed from the sites' sums. Only a site can check its sums.", soft_wrap=True)
-    elif "evaluator" in roles and held_out is None:
+    elif "evaluator" in roles and has.held_out and held_out is None:
         console.print(
             "The scores were checked against the recorded details. To evaluate the models again, record the run with "
             "--include all.",
@@ -182,6 +182,8 @@ def replay(
     if not has_updates:
         console.print(NO_UPDATES, soft_wrap=True)
     elif "aggregator" in roles:
+        if outcome.first_round > 1:
+            console.print(KEPT_FROM.format(outcome.first_round), soft_wrap=True)
         console.print(f"final model {outcome.final_model or 'none'}: identical to the recorded one", soft_wrap=True)
 
 
@@ -224,6 +226,8 @@ def _print_what_if(
         table, content = _rounds_table(rounds, metric), what_if.table(rounds, OtherRound)
     console.print(f"{recording.run}: {_described(what_if, other)}", soft_wrap=True)
     console.print(table)
+    if what_if.first_round > 1:
+        console.print(KEPT_FROM.format(what_if.first_round), soft_wrap=True)
     console.print(NOTE, soft_wrap=True)
     if out is not None:
         out.parent.mkdir(parents=True, exist_ok=True)

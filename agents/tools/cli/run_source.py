@@ -33,6 +33,8 @@ RECORDING = "recording.jsonl.gz"
 
 NO_UPDATES = "This recording has no updates, so no model was computed again."
 """What commands print if they would need the updates."""
+KEPT_FROM = "The run keeps its updates from round {} on, so no earlier model was computed again."
+"""What they print for a run without a last round."""
 
 
 @dataclass(frozen=True)

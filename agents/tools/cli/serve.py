@@ -33,11 +33,13 @@ from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import ClientMix, ClientMixError, parse_clients
 from fedbus.agents.tools.system.local_system import System, make_streams, metrics_host, running_system
+from fedbus.agents.tools.system.pruning import keep_pruning
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, REPLICAS
 from fedbus.bus.process.logs import configure, without_login
 from fedbus.bus.process.tasks import background
+from fedbus.bus.schemas.payload import GC
 
 MAX_AGGREGATORS = 16
 """Maximum number of aggregators. It also limits --metrics-port, because each agent has a port of its own."""
@@ -192,6 +194,7 @@ async def _up(
         clients = StartedClients(mix, system.logs)
         async with (
             background(clients.report_failures(print_notice)),
+            background(keep_pruning(system.connection.settings(GC))),
             background(
                 report_stalled_runs(system.connection.settings(), clients.none_joined, system.logs, print_notice)
             ),

@@ -15,6 +15,7 @@ from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.runtime.retention import first_kept_round
 from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
 from fedbus.agents.tools.analysis.replay.outcome import (
     ROLES,
@@ -90,7 +91,7 @@ def replay_run(
     if started.config.real_users:
         pooling = PoolingReplay(started, dataset.classes, MemoryObjects(dict(objects)))
         checks["evaluator"] = lambda stored, outcome: without_waiting(pooling.check(stored, outcome))
-    outcome = Replay(started.run)
+    outcome = Replay(started.run, first_round=first_kept_round(started, events))
     for stored in events:
         for role, check in checks.items():
             if role in roles:

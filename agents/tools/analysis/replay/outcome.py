@@ -58,6 +58,7 @@ class Replay:
         differences: all differences from the recording, in stream order.
         checked: number of replayed events by agent.
         privacy: for a protected run, the ε that follows from its sums and what a replay cannot check, in words.
+        first_round: the first round whose objects the run keeps. Of earlier ones, only the events are checked.
     """
 
     run: str
@@ -65,6 +66,7 @@ class Replay:
     differences: list[Difference] = field(default_factory=list)
     checked: Counter[Role] = field(default_factory=Counter)
     privacy: str = ""
+    first_round: int = 1
 
     @property
     def final_model(self) -> str | None:

@@ -259,7 +259,7 @@ class AggregatorReplay:
                 # If a round could not be planned, the dispatcher has published round.failed.
                 return data
             case RoundFailed() if data.code is not None:
-                what, expected = f"the failure of round {data.round}", self._failure(data, aggregation)
+                what, expected = f"the failure of round {data.round}", self._failure(data, aggregation, outcome)
             case _:
                 # A recording has no messages about progress. An extension itself shows that there were some.
                 aggregation.state.has_progress = isinstance(data, RoundExtended) and data.progress
@@ -286,7 +286,7 @@ class AggregatorReplay:
                 state.fold(stored)
         return state
 
-    def _failure(self, data: RoundFailed, aggregation: RoundAggregation) -> EventOrReason:
+    def _failure(self, data: RoundFailed, aggregation: RoundAggregation, outcome: Replay) -> EventOrReason:
         """Repeat a failure with a code. The strategy must fail with the same code, but may give another reason."""
         state, failed = aggregation.state, f"it failed with {data.code}"
         if state.plan is None:
@@ -305,7 +305,7 @@ class AggregatorReplay:
             )
         if not state.counted:
             return f"{failed}, but the strategy has had no update"
-        if not self._has_updates:
+        if not self._has_updates or data.round < outcome.first_round:
             return data
         decided = without_waiting(self._driver.last_event(aggregation))
         if isinstance(decided, ModelPublished):
@@ -334,7 +334,7 @@ class AggregatorReplay:
     ) -> None:
         expected = next((rejection for rejection in aggregation.refusals() if rejection.attempt == data.attempt), None)
         if expected is None and any(attempt_of(update.sequence) == data.attempt for update in aggregation.wanted()):
-            if not self._has_updates:
+            if not self._has_updates or data.round < outcome.first_round:
                 return
             # Only the update's bytes can be the reason. Other versions of fedbus may word it differently.
             without_waiting(self._driver.last_event(aggregation))
@@ -359,7 +359,7 @@ class AggregatorReplay:
         expected = expected.model_copy(update={"privacy": data.privacy})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
         compare("the event", data, expected.model_copy(update={"inputs_digest": data.inputs_digest}))
-        if not self._has_updates:
+        if not self._has_updates or data.round < outcome.first_round:
             return expected
         made = without_waiting(self._driver.last_event(aggregation))
         if isinstance(made, ModelPublished):

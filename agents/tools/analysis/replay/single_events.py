@@ -135,7 +135,7 @@ class GatewayReplay:
                 self._is_simulated = data.simulated is not None
                 self._has_predictions = data.simulated is None or data.simulated.has_predictions
             case UpdateSubmitted():
-                decided = self._decision(data)
+                decided = self._decision(data, outcome)
                 outcome.expect(stored, "gateway", f"the update of {data.user} in round {data.round}", decided)
             # The aggregator can also reject an update, after the gateway has accepted it. AggregatorReplay checks that.
             case UpdateRejected() if not is_attempt_of_stream(data.attempt) and data.code in _LATE_CODES:
@@ -149,12 +149,12 @@ class GatewayReplay:
             self._tasks.setdefault((data.run, data.round, data.user), (data, self._runs.expected(data)))
         return decided
 
-    def _decision(self, data: UpdateSubmitted) -> UpdateSubmitted | str:
+    def _decision(self, data: UpdateSubmitted, outcome: Replay) -> UpdateSubmitted | str:
         task, expected = self._tasks.get((data.run, data.round, data.user), (None, None))
         if task is None or expected is None:
             return "unknown_task: the task was not assigned before this update"
         update = self._objects.get(data.update.sha256)
-        if update is None and self._has_updates:
+        if update is None and self._has_updates and data.round >= outcome.first_round:
             return "digest: the recording has no such object"
         rules = protection_of(expected.config)
         # Only a recording with all objects has the states of users.
@@ -212,7 +212,8 @@ class EvaluatorReplay:
             self._models.setdefault(data.round, data.model.sha256)
         if not isinstance(data, ModelEvaluated):
             return data
-        self._check_scores(data, stored, outcome)
+        if not 0 < data.round < outcome.first_round:
+            self._check_scores(data, stored, outcome)
         return data.model_copy(update={"model": self._models.get(data.round)})
 
     def _check_scores(self, data: ModelEvaluated, stored: Stored, outcome: Replay) -> None:

@@ -1,0 +1,105 @@
+"""Decide which objects a run without a last round keeps.
+
+The answer follows from the run's events alone. So the garbage collector, recordings and replays agree on it, whether or
+not anything was deleted yet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from fedbus.agents.core.schemas.events import (
+    EvaluationFailed,
+    ModelEvaluated,
+    ModelPublished,
+    RoundPayload,
+    RoundPlanned,
+    RunStarted,
+)
+from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload, references
+
+KEPT_ROUNDS = 100
+"""Rounds before the newest plan that keep all their objects. With more, existing recordings would lack objects."""
+SPARE_ROUNDS = 10
+"""Rounds by which deletion lags behind, so that a command can finish reading while the run goes on."""
+
+
+class _KeptRounds:
+    """The digests that one run keeps: all of its latest rounds, and of some older ones the model and its details."""
+
+    def __init__(self, started: RunStarted) -> None:
+        self._is_evaluated = started.config.has_held_out
+        self.rounds: dict[int, set[str]] = {}
+        self.models: dict[int, set[str]] = {}
+        self._unevaluated: set[int] = set()
+        self._best: ScoredRound | None = None
+
+    def fold(self, data: RoundPayload, digests: list[str]) -> None:
+        self.rounds.setdefault(data.round, set()).update(digests)
+        if isinstance(data, ModelPublished):
+            self.models[data.round] = {data.model.sha256}
+            if self._is_evaluated:
+                self._unevaluated.add(data.round)
+        if isinstance(data, ModelEvaluated | EvaluationFailed):
+            self._unevaluated.discard(data.round)
+        if isinstance(data, ModelEvaluated):
+            self.models.get(data.round, set()).update(digests)
+            self._best = best_round(filter(None, (self._best, *rounds_in(data))))
+
+    def release(self, newest: int) -> set[str]:
+        """Drop and return what the run no longer keeps once round ``newest`` is planned."""
+        first = newest - KEPT_ROUNDS
+        dropped = [self.rounds.pop(number) for number in list(self.rounds) if number < first]
+        needed = {*self._unevaluated, max(self.models, default=0), self._best.round if self._best else 0}
+        before = 0
+        for number in [number for number in self.models if number < first]:
+            # Keep the first model from each multiple of a step on. That leaves four for each doubling of the age.
+            step = 1 << max(0, (newest - number).bit_length() - 3)
+            if number // step == before // step and number not in needed:
+                dropped.append(self.models.pop(number))
+            before = number
+        return set[str]().union(*dropped)
+
+
+class Retention:
+    """The garbage collector's ``Rule`` for the rounds of all runs without a last round."""
+
+    def __init__(self, spare_rounds: int = SPARE_ROUNDS) -> None:
+        self._spare_rounds = spare_rounds
+        self._runs: dict[str, _KeptRounds] = {}
+        self.released: set[str] = set()
+
+    def take(self, data: Payload, digests: list[str]) -> bool:
+        """Apply an event with the digests that it names. Return False if it keeps them forever."""
+        if isinstance(data, RunStarted) and data.config.is_endless:
+            self._runs[data.run] = _KeptRounds(data)
+        if (run := self._runs.get(data.run)) is None or not isinstance(data, RoundPayload) or not data.round:
+            return False
+        run.fold(data, digests)
+        if isinstance(data, RoundPlanned):
+            self.released |= run.release(data.round - self._spare_rounds)
+        return True
+
+    def kept(self) -> set[str]:
+        """Return the digests that the taken events still need."""
+        groups = (group for run in self._runs.values() for group in (*run.rounds.values(), *run.models.values()))
+        return set[str]().union(*groups)
+
+
+def expired_in(events: Iterable[Payload]) -> set[str]:
+    """Return the digests that the events of a run name, but that it no longer keeps."""
+    retention, forever = Retention(spare_rounds=0), set[str]()
+    for data in events:
+        if isinstance(data, RunStarted) and not data.config.is_endless:
+            break
+        if not retention.take(data, digests := [reference.ref.sha256 for reference in references(data)]):
+            forever.update(digests)
+    return retention.released - retention.kept() - forever
+
+
+def first_kept_round(started: RunStarted, events: Iterable[Stored]) -> int:
+    """Return the first round from which a run keeps all objects."""
+    plans = (data.round for stored in events if isinstance(data := stored.event.data, RoundPlanned))
+    return max(1, max(plans, default=0) - KEPT_ROUNDS) if started.config.is_endless else 1
