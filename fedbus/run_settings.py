@@ -94,11 +94,12 @@ def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> Run
     if isinstance(strategy := result.get("strategy"), type):
         result["strategy"] = name_of(strategy)
     sources = result["sources"] = dict(result.get("sources", {}))
-    sources |= {name: value for name in SITE_SOURCES if (value := result.pop(name, None)) is not None}
+    sources |= {name: value for name in (*SITE_SOURCES, "classes") if (value := result.pop(name, None)) is not None}
     if data is not None:
         sources["data"] = _path_of(data)
     if isinstance(model, str | os.PathLike):
         raw = sources.get("data", sources.get("like"))
+        raw = model if "visitors" in result else raw
         sources["model" if _is_pretrained(Path(model), raw) else "artifacts"] = os.fspath(model)
     elif model is not None:
         if not hasattr(model, "folder"):
@@ -107,7 +108,7 @@ def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> Run
                 hint="build the artifacts of your own model first: fedbus artifacts build --model FILE.py:NAME -o DIR",
             )
         sources["artifacts"] = model.folder
-    return RunRequest(result, RUN_FILE if data is None else ARGUMENTS)
+    return RunRequest(config_names(result), RUN_FILE if data is None else ARGUMENTS)
 
 
 def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:

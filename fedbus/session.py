@@ -87,6 +87,7 @@ class Fedbus:
 
         Settings have the names that ``fedbus run start --config`` knows: ``start(users=10, rounds=3)``. All are
         optional. ``start(sites="all", like="schema.json")`` trains at invited sites, and ``code=`` names their code.
+        ``start(visitors=5, model=NAME, classes=[…])`` learns from the visitors of a page.
 
         Args:
             config: All settings at once instead of keyword arguments: the path of a TOML file, a mapping with the same

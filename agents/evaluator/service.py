@@ -90,7 +90,7 @@ class Evaluator:
                 return
             case _:
                 return
-        if started.config.real_users:
+        if not started.config.has_held_out:
             return
         evaluated = await self._evaluate(started, number, model)
         crash_point("evaluator.details_put")

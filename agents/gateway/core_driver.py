@@ -354,7 +354,7 @@ class CoreDriver:
             grant = await self.access.check(hello.token, "work", connection.address)
             if grant.site is not None:
                 hello = hello.model_copy(update={"client": grant.site})
-            elif grant.run is not None:
+            elif grant.run is not None or hello.visitor:
                 hello = hello.model_copy(update={"client": self._signer.pseudonym(hello.client, grant.name)})
             # The client may hold leases from another gateway process. Their signatures show that they are genuine.
             may_bring = self.core.pool.may_bring

@@ -31,6 +31,7 @@ from fedbus.agents.gateway.objects import ObjectPaths
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.request_body import Handler
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.shared_model import ModelPath
 from fedbus.agents.gateway.site_presence import SitePresence
 from fedbus.agents.gateway.sites import SitePaths
 from fedbus.agents.gateway.websocket import ClientSocket
@@ -238,6 +239,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         Route("/runs", guard("watch", endpoint(runs), one_run=True), methods=["GET"]),
         Route("/runs/{run}/events", guard("any", feed, one_run=True)),
         Route("/runs/{run}/standardisation", guard("train", endpoint(standardisation), one_run=True)),
+        Route("/runs/{run}/model", guard("train", endpoint(ModelPath(driver).get), one_run=True)),
         Route("/runs/{run}/schema", guard("train", endpoint(schema), one_run=True)),
         Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)), one_run=True)),
         Route("/clients", guard("admin", endpoint(clients))),

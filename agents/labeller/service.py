@@ -133,7 +133,7 @@ class Labeller:
             return
         try:
             async with _labelled_users(self._bus, started.run) as done:
-                if len(done) + len(started.config.real_users) < started.users:
+                if len(done) < started.users and not started.config.has_real_users:
                     work = self._label_remaining(started, done, cause, helps=helps)
                     await (self._until_run_ends(started.run, work) if _may_wait(started) else work)
         except ApiUnavailableError as error:

@@ -90,6 +90,7 @@ def load_text_classifier(
     tokens: int | None = None,
     frozen: bool = True,
     seed: int = 0,
+    remedy: str = "name the classes with --labels FILE",
 ) -> TextClassifier:
     """Load a text classifier from a local folder (as `save_pretrained` writes it) or by its name on the hub.
 
@@ -102,6 +103,7 @@ def load_text_classifier(
         tokens: the length of a text, by default `MAX_TOKENS` or as many as the model supports.
         frozen: whether only the head will be trained.
         seed: random seed of the new head.
+        remedy: the hint for a model that has no classes.
 
     Raises:
         ExportError: the model does not exist, lacks weights, its tokenizer or a head, or does not support this length.
@@ -116,7 +118,7 @@ def load_text_classifier(
         )
     own = classes_of(config) if _has_head(config) else None
     if classes is None and own is None:
-        raise ExportError(f"{source!r} has no classification head", hint="name the classes with --labels FILE")
+        raise ExportError(f"{source!r} has no classification head", hint=remedy)
     file = fetch_tokenizer(source)
     tokenizer = open_tokenizer(file)
     _check_vocabulary(source, config.vocab_size, tokenizer, is_file=file is not None)

@@ -72,6 +72,11 @@ class ClientSession:
         return self.grant.site if self.grant is not None else None
 
     @property
+    def is_visitor(self) -> bool:
+        """True if the client takes only places, which it fills with its own examples."""
+        return self.hello is not None and self.hello.visitor and self.site is None
+
+    @property
     def speed(self) -> float | None:
         """Speed that the client reports for its device, in GFLOP/s."""
         return self.hello.speed if self.hello is not None else None

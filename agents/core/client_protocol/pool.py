@@ -162,6 +162,10 @@ class TaskPool:
             lease = Lease(record)
             holders = self.leases.holders(lease.key)
             free = len(holders) < MOST_HOLDERS and all(other.record.client != client for other in holders)
+            if (connection := self._clients.get(client)) and self._runs.visitor_round(*lease.key[:2]):
+                lease.address = connection.address
+                is_unread = record.sequence > self._runs.sequence
+                free &= is_unread or self.scheduler.place_rules.allows(connection, *lease.key[:2])
             # The event that ended the task may not have been read yet.
             ended = self.leases.outcome(lease.id, client) is not None
             if free and not ended and not self._runs.why_over(lease.key, record.sequence):
@@ -231,6 +235,8 @@ class TaskPool:
 
     def finish(self, lease: Lease, outcome: LeaseOutcome) -> None:
         """End a lease whose task is over, and acknowledge the task."""
+        if outcome == "accepted":
+            self.scheduler.place_rules.fill(lease)
         self._end(lease, outcome)
         self._forget_task(lease.key)
         if (delivery := self._deliveries.pop(lease.key, None)) is not None:

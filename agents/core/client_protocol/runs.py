@@ -8,7 +8,7 @@ in the background (``recall``). Until that is complete, only the objects that op
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -19,6 +19,7 @@ from pydantic import TypeAdapter
 from fedbus.agents.core.client_protocol.absence import Attendance
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.leases import TaskKey
+from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
 from fedbus.agents.core.rounds.settings import uses_methods
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
@@ -101,7 +102,12 @@ _LINE = TypeAdapter(RunLine)
 
 
 def _listed(
-    name: str, run: RunSummary, started_at: datetime, opened: _OpenRun | None, classes: tuple[tuple[str, ...], int]
+    name: str,
+    run: RunSummary,
+    started_at: datetime,
+    opened: _OpenRun | None,
+    classes: tuple[tuple[str, ...], int],
+    has_visitors: bool,
 ) -> dict[str, Any]:
     best: dict[str, Any] = best_json(run.best)
     criterion, score = run.best.criterion if run.best else Criterion(), run.score
@@ -127,7 +133,8 @@ def _listed(
         artifacts=opened.artifacts if opened else None,
         classes=classes[0],
         class_count=classes[1],
-        is_at_sites=not run.has.labels,
+        is_at_sites=not (run.has.labels or has_visitors),
+        has_visitors=has_visitors,
     )
     return dict(_LINE.dump_python(line, mode="json", exclude_defaults=True))
 
@@ -140,6 +147,7 @@ class _Round:
         over: why no more updates are accepted, or an empty text if they are.
         submitted: users whose update was submitted.
         clients: the clients that submitted them.
+        networks, per_address: the places that each network has filled at this gateway, and their limit.
         refused: users whose task was abandoned.
         rejections: names of the attempts whose rejection was published, by user. Each lease of a task is an attempt.
     """
@@ -148,6 +156,8 @@ class _Round:
     over: str = ""
     submitted: set[str] = field(default_factory=set)
     clients: set[str] = field(default_factory=set)
+    networks: Counter[str] = field(default_factory=Counter)
+    per_address: int = 0
     refused: set[str] = field(default_factory=set)
     rejections: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
 
@@ -156,6 +166,7 @@ class _Round:
         self.over = self.over or reason
         self.submitted.clear()
         self.clients.clear()
+        self.networks.clear()
         self.refused.clear()
 
 
@@ -191,6 +202,7 @@ class Runs:
         knows_all: True once finished runs have been read, too.
         of_sites: the runs that name each site, open or finished.
         attendance: what the sites of each open run still owe, if it has any.
+        models: the model that the pages of each open run use.
     """
 
     def __init__(self) -> None:
@@ -200,6 +212,8 @@ class Runs:
         self._open: dict[str, _OpenRun] = {}
         self.of_sites = defaultdict[str, list[str]](list)
         self.attendance: dict[str, Attendance] = {}
+        self.models: dict[str, ModelInUse] = {}
+        self._with_visitors: set[str] = set()
         self._classes: dict[str, tuple[tuple[str, ...], int]] = {}
         """The first class names of each run, and its number of classes."""
         self._secret: set[str] = set()
@@ -234,8 +248,11 @@ class Runs:
             )
             self._mark_secret(data, dataset)
             self._keep_facts(data, dataset)
+            self.models[data.run] = ModelInUse(data)
             if data.config.sites:
                 self.attendance[data.run] = Attendance(data)
+        if data.run in self.models:
+            self.models[data.run].fold(data)
         if data.run in self.attendance:
             self.attendance[data.run].fold(data)
         self._summaries[data.run].fold(stored)
@@ -252,6 +269,8 @@ class Runs:
             summary.fold(stored)
 
     def _keep_facts(self, started: RunStarted, dataset: RunDataset | None) -> None:
+        if started.config.visitors:
+            self._with_visitors.add(started.run)
         for site in started.config.sites:
             self.of_sites[site].append(started.run)
         if dataset is not None:
@@ -264,7 +283,14 @@ class Runs:
     def as_json(self, only: str | None = None) -> list[dict[str, Any]]:
         """Return the runs for ``GET /runs``, oldest first: all, or ``only`` the one with this name."""
         return [
-            _listed(name, run, run.started_at, self._open.get(name), self._classes.get(name, ((), 0)))
+            _listed(
+                name,
+                run,
+                run.started_at,
+                self._open.get(name),
+                self._classes.get(name, ((), 0)),
+                name in self._with_visitors,
+            )
             for name, run in sorted(self._summaries.items(), key=lambda item: item[1].sequence)
             if run.started_at is not None and only in (None, name)
         ]
@@ -281,6 +307,8 @@ class Runs:
     def admits(self, client: ClientSession, run: str) -> bool:
         """Return whether a client can get tasks of a run."""
         is_able = self.protection_of(run).admits(can_mask=client.can_mask)
+        if client.is_visitor != (run in self._with_visitors):
+            return False
         return is_able and not client.is_barred_from(run) and self.is_for(client.site, run)
 
     def closed_to(self, client: ClientSession) -> list[str]:
@@ -338,7 +366,7 @@ class Runs:
     def _update(self, run: _OpenRun, data: Payload) -> Ended | None:
         match data:
             case RunFinished():
-                del self._open[data.run]
+                del self._open[data.run], self.models[data.run]
                 self.attendance.pop(data.run, None)
                 return (data.run,)
             case HelperJoined():
@@ -358,6 +386,8 @@ class Runs:
                     return data.run, data.round, data.user
             case RoundPlanned():
                 run.rounds[data.round].plan = run.rounds[data.round].plan or data
+                if spec := run.config.visitors:
+                    run.rounds[data.round].per_address = spec.per_address or max(1, (data.quorum - 1) // 2)
                 run.planned = max(run.planned, data.round)
                 run.needed.update(reference.ref.sha256 for reference in references(data))
                 return _end_stale(run, data)
@@ -367,6 +397,11 @@ class Runs:
         """Return a round of an open run. If none of its events was read, return an empty round."""
         run = self._open.get(name)
         return (run.rounds.get(number) if run is not None else None) or _Round()
+
+    def visitor_round(self, name: str, number: int | None = None) -> _Round | None:
+        """Return a round of an open run with visitors, by default its newest. Return None for other runs."""
+        run = self._open.get(name)
+        return self._round(name, number or run.planned) if run and run.config.visitors else None
 
     def why_over(self, key: TaskKey, sequence: int) -> str | None:
         """Return why the task needs no update any more, or None if it does.

@@ -10,6 +10,7 @@ accepted update since it last exceeded a timeout.
 
 A client *takes* the tasks of a run unless its token is for another run, it has refused the run, or the run is
 protected and the client cannot mask. A task whose examples stay on a device goes only to the token that it names.
+Visitors take only places, in the order in which they have asked.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from statistics import median
 from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession
 from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS, Lease, LeaseTable, TaskKey, key_of
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, ProtocolError
+from fedbus.agents.core.client_protocol.places import PlaceRules
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.task_deadlines import DeclinedTasks
 from fedbus.agents.core.schemas.events import TaskAssigned
@@ -227,6 +229,7 @@ class TaskScheduler:
         runs: Runs,
     ) -> None:
         self._runs = runs
+        self.place_rules = PlaceRules(runs, leases)
         self._clients = clients
         self._leases = leases
         self._reputation = reputation
@@ -281,6 +284,8 @@ class TaskScheduler:
         for client, places in self._places.items():
             connection = self._clients.get(client)
             if not connection or self._runs.has_nothing_for(connection):
+                continue
+            if connection.is_visitor and not self.place_rules.has_any_for(connection):
                 continue
             token = connection.token
             if token not in free_of_token:
@@ -357,7 +362,9 @@ class TaskScheduler:
     def _takes_task(self, client: str, task: TaskAssigned) -> bool:
         if (connection := self._clients.get(client)) is None or not self._takes(client, task.run):
             return False
-        return task.holder == connection.token if task.holder else connection.site is None
+        if connection.is_visitor:
+            return task.holder in (None, connection.token) and self.place_rules.allows(connection, task.run, task.round)
+        return task.holder == connection.token if task.holder else connection.site is None and task.shard is not None
 
     def may_join(self, task: TaskAssigned, client: str, required: Eligibility) -> bool:
         """Return False if the client has the task, does not take it, or would back up a task that it declined."""
@@ -392,7 +399,7 @@ class TaskScheduler:
             queue: the result of ``ranked_queue`` for this run and fetch.
         """
         holders = self._leases.holders(key := key_of(task))
-        is_for_some = holders or self._declined.client_count(key) or task.holder
+        is_for_some = holders or self._declined.client_count(key) or task.holder or task.shard is None
         client = self._choose_for(task, holders) if is_for_some else queue.next(self._rank)
         if client is None or (connection := self._clients.get(client)) is None:
             return None
@@ -413,7 +420,9 @@ class TaskScheduler:
             if connection is None or usual is None:
                 continue
             shares_token = any(lease.record.token == connection.token for lease in holders)
-            rank = (self._declined.by(key, client), usual[0], shares_token, *usual[1:])
+            # A proven visitor must not take the place of a new one.
+            merits = () if connection.is_visitor else (usual[0], shares_token, *usual[1:])
+            rank = (self._declined.by(key, client), *merits)
             if best is None or rank < best[0]:
                 best = rank, client
             if not any(rank):

@@ -32,6 +32,7 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.presence import Presence
 from fedbus.agents.core.client_protocol.runs import Runs
+from fedbus.agents.core.client_protocol.task_deadlines import MAX_DELAY_S
 from fedbus.agents.core.client_protocol.upload_rules import Progression
 from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.rounds.update_checks import Expected, UpdateRefusedError, check_size
@@ -223,6 +224,9 @@ class Updates:
         self._pool.reputation.record_fault(lease.record.client, lease.record.token)
         declined = self._pool.declined
         delay_s = declined.decline(lease.key, lease.record.client, self._pool.able(lease.record.task, now), now)
+        if delay_s is None and self._runs.visitor_round(*lease.key[:2]):
+            # The next visitor may be able to fill the place.
+            delay_s = MAX_DELAY_S
         if delay_s is None:
             reason = (
                 f"{declined.client_count(lease.key)} clients cannot do the task, and no other client does: {reason}"

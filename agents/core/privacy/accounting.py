@@ -6,7 +6,8 @@ al. 2019, arXiv 1905.02383), whose ε follows from Balle and Wang 2018 (arXiv 18
 discrete, but its standard deviation is at least 4,000 steps, where the difference is far below the rounding of ε.
 
 If the user's uploads are replaced by any others, they differ by up to twice the clip norm. The ε for that is the one of
-half the noise. The browser client states it for a person's own examples.
+half the noise. The browser client states it for a person's own examples. It is also the ε of a run with visitors,
+because another visitor takes the place of an absent one.
 
 Only one helper's noise counts, because the others may cheat. Sampling earns nothing, because the log names the users
 of each round. Results are rounded to the safe side, which also hides differences between CPUs.
@@ -21,9 +22,12 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, DEFAULT_NOISE, OWN_HELPER, ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.visitors import VISITOR_ROUNDS
 
 LARGEST_USEFUL_EPSILON = 10.0
 """A larger ε is not called a promise."""
+_VISITED_ROUNDS = 100
+"""Rounds within which a run with visitors should learn in spite of its noise."""
 _FAST_USERS = 2
 """The budget of an asynchronous run lets users take part so many times as often as the average."""
 
@@ -35,6 +39,7 @@ class Terms:
     Attributes:
         noise: the noise multiplier of each helper.
         max_participations: the most sums in which one user counts. 0 if the budget is too small for one.
+        sensitivity: by how many clip norms the sums of neighbouring runs can differ.
     """
 
     helpers: tuple[str, ...]
@@ -42,6 +47,7 @@ class Terms:
     noise: float
     max_participations: int
     delta: float
+    sensitivity: int = 1
 
     @property
     def outside_helpers(self) -> list[str]:
@@ -50,7 +56,7 @@ class Terms:
 
     def epsilon_after(self, participations: int) -> float | None:
         """Return the ε of a user who counts in so many sums, or None without noise."""
-        return epsilon_of(self.noise, participations, self.delta) if self.noise else None
+        return epsilon_of(self.noise / self.sensitivity, participations, self.delta) if self.noise else None
 
     @property
     def epsilon(self) -> float | None:
@@ -60,25 +66,30 @@ class Terms:
     @property
     def is_weak(self) -> bool:
         """Whether the noise is too weak for a promise. As in clients, the default δ counts, not the run's."""
-        return not is_within(LARGEST_USEFUL_EPSILON, DEFAULT_DELTA, self.noise, self.max_participations or 1)
+        return not is_within(
+            LARGEST_USEFUL_EPSILON, DEFAULT_DELTA, self.noise / self.sensitivity, self.max_participations or 1
+        )
 
 
 def terms_of(config: RunConfig) -> Terms:
     """Return the terms of a run, which must be protected."""
     assert config.protection is not None
+    if config.visitors is not None:
+        rounds = min(config.rounds, VISITOR_ROUNDS)
+        return _terms(config.protection, rounds, rounds, sensitivity=2)
     return _terms(config.protection, config.rounds, _needed_participations(config))
 
 
 @functools.lru_cache(maxsize=256)
-def _terms(spec: ProtectionSpec, rounds: int, needed: int) -> Terms:
+def _terms(spec: ProtectionSpec, rounds: int, needed: int, sensitivity: int = 1) -> Terms:
     most = spec.max_participations or (rounds if spec.noise == 0 else needed)
     if spec.noise is None:
-        noise = DEFAULT_NOISE if spec.epsilon is None else noise_for(spec.epsilon, most, spec.delta)
+        noise = DEFAULT_NOISE if spec.epsilon is None else sensitivity * noise_for(spec.epsilon, most, spec.delta)
     else:
         noise = spec.noise
-        while spec.epsilon is not None and most and not is_within(spec.epsilon, spec.delta, noise, most):
+        while spec.epsilon is not None and most and not is_within(spec.epsilon, spec.delta, noise / sensitivity, most):
             most -= 1
-    return Terms(spec.helpers, spec.min_users, noise, most, spec.delta)
+    return Terms(spec.helpers, spec.min_users, noise, most, spec.delta, sensitivity)
 
 
 def _needed_participations(config: RunConfig) -> int:
@@ -98,7 +109,7 @@ def epsilon_of(noise: float, participations: int, delta: float) -> float:
 
 def epsilon_together(first: Terms, second: Terms) -> float:
     """Return the ε, for the δ of ``first``, of a user who takes part fully in two runs with noise."""
-    precision = sum(terms.max_participations / terms.noise**2 for terms in (first, second))
+    precision = sum(terms.max_participations / (terms.noise / terms.sensitivity) ** 2 for terms in (first, second))
     return epsilon_of(precision**-0.5, 1, first.delta)
 
 
@@ -115,7 +126,8 @@ def is_within(epsilon: float, delta: float, noise: float, participations: int) -
 def noise_share(config: RunConfig, parameters: int) -> float:
     """Return the L2 norm of all noise of a protected run, divided by how far its users can move the model at most."""
     terms = terms_of(config)
-    rounds = min(config.rounds, max(1, terms.max_participations * config.users // config.round_updates))
+    possible = _VISITED_ROUNDS if config.visitors else terms.max_participations * config.users // config.round_updates
+    rounds = min(config.rounds, max(1, possible))
     return math.sqrt(len(terms.helpers) * parameters / rounds) * terms.noise / config.round_updates
 
 

@@ -72,7 +72,11 @@ class RoundAggregation:
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
         """Apply one event. Return an update as ``PendingUpdate`` if it counts so far, else as ``Rejection``."""
-        return self.state.fold(stored)
+        verdict, state = self.state.fold(stored), self.state
+        if stored.event.data is state.closed and any(each.capped_weight for each in state.counted.values()):
+            # Updates were added with the weights that their users had declared.
+            self.release()
+        return verdict
 
     def refusals(self) -> list[UpdateRejected]:
         """Return the ``update.rejected`` events that are still to be published."""

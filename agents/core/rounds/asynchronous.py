@@ -13,6 +13,7 @@ from datetime import datetime, timedelta
 
 from fedbus.agents.core.rounds.helper_answers import HelperAnswers
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, sequence_in
+from fedbus.agents.core.rounds.visitor_round import VisitorRound
 from fedbus.agents.core.schemas.events import (
     RejectionCode,
     RoundClosed,
@@ -35,6 +36,11 @@ def round_state(started: RunStarted, number: int) -> RoundState:
     # Not part of ``Protection``: views and helpers follow rounds too, and should not load the strategies for that.
     answers = None if config.protection is None else HelperAnswers(config.protection)
     equal_weights = config.equal_weights or answers is not None
+    if config.visitors is not None:
+        period_s = config.visitors.period_s or 0.0
+        return VisitorRound(
+            started.run, number, config.quorum, equal_weights=equal_weights, answers=answers, period_s=period_s
+        )
     if (spec := config.asynchronous) is None:
         return RoundState(
             started.run,

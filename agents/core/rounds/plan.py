@@ -59,6 +59,7 @@ from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunCon
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.spelling import as_options
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES, place_name
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -213,6 +214,9 @@ class RunState:
         self._stop = StopRule(self.started.config)
         self._real = dict.fromkeys(self.started.config.real_users, "")
         """The real users, each with its present problem. They need no labels, and get tasks even while away."""
+        self._has_places = self.started.config.visitors is not None
+        self._last_model: ModelPublished | None = None
+        """The newest model before the current round."""
         self.states.are_controls = self.started.config.strategy == SCAFFOLD
         if (spec := self.started.config.asynchronous) is not None:
             self._busy = BusyUsers(spec.max_staleness)
@@ -239,6 +243,8 @@ class RunState:
         """Read the users from the run's dataset, without validating the run's settings."""
         self.users = tuple(user.user for user in dataset.users)
         self._holders = {user.user: user.holder for user in dataset.users if user.holder is not None}
+        if self._has_places:
+            self._real = dict.fromkeys(self.users, "")
         self.states.begin(dataset.states)
 
     def fold(self, stored: Stored) -> None:
@@ -281,10 +287,14 @@ class RunState:
         return None
 
     def _current_round(self) -> int:
-        """Return the first round without a model."""
-        while (progress := self.rounds.get(self._next_round)) is not None and progress.published is not None:
-            self._next_round += 1
+        """Return the first round that has no model, and that the run has not dropped."""
+        while (progress := self.rounds.get(self._next_round)) and (progress.published or self._is_dropped(progress)):
+            self._next_round, self._last_model = self._next_round + 1, progress.published or self._last_model
         return self._next_round
+
+    def _is_dropped(self, progress: RoundProgress) -> bool:
+        """Return whether a round has failed, and the run goes on from the model before it."""
+        return self._has_places and progress.failed is not None and progress.failed.code in SURVIVED_FAILURES
 
     def decide(self) -> Intent | None:
         """Return the next action, or None until another event arrives."""
@@ -303,7 +313,7 @@ class RunState:
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
         if is_unplanned and (last or progress is not None):
-            if self._stop.waits_for(last):
+            if self._stop.waits_for(self._last_model.round if self._last_model else 0):
                 return None
             if reason := self._stop.reason:
                 return self._finished_event("completed", reason, last)
@@ -325,7 +335,11 @@ class RunState:
     def _continue_round(self, number: int, progress: RoundProgress) -> Intent | None:
         if progress.failed is not None:
             return self._finished_event("failed", f"round {number}: {progress.failed.reason}", number - 1)
-        planned = progress.planned
+        planned, following = progress.planned, self.rounds.get(number + 1)
+        if self._has_places and planned and following and following.started and following.started.base_model:
+            # Pages would keep the unwanted model until enough visitors have come.
+            reason = "the operator went back to an earlier model"
+            return RoundFailed(run=self.run, round=number, reason=reason, code="went_back")
         if progress.closed or progress.started is None or (planned and len(progress.assigned) >= planned.users):
             return None
         if self._busy is not None and not self._is_labelled:
@@ -337,8 +351,13 @@ class RunState:
             return self._plan(number, progress.started, picked)
         epochs = straggler_epochs(self.started.config, picked, round_since_origin(self.started, number))
         usable = (user for user in picked if self._usable(user))
-        tasks = tuple(self._task(user, planned, epochs.get(user)) for user in usable if user not in progress.assigned)
+        waiting = (user for user in usable if self.name_in_round(user, number) not in progress.assigned)
+        tasks = tuple(self._task(user, planned, epochs.get(user)) for user in waiting)
         return AssignTasks(tasks) if tasks else None
+
+    def name_in_round(self, user: str, number: int) -> str:
+        """Return the name that a user of the dataset has in the events of a round."""
+        return place_name(user, number) if self._has_places else user
 
     def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
         config, budget = self.started.config, self.budget
@@ -347,7 +366,7 @@ class RunState:
         users = tuple(user for user in picked if self._usable(user))
         busy = self._busy_at(number)
         tasks = len(users) + len(busy)
-        terms = budget.plan(number, users, tasks, self.rounds[number - 1].published if number > 1 else None)
+        terms = budget.plan(number, users, tasks, self._last_model)
         if isinstance(terms, RoundFailed):
             return terms
         newest = self.newest_model(number)
@@ -389,11 +408,15 @@ class RunState:
     def newest_model(self, number: int) -> Ref:
         """Return the model of the previous round, or the run's base model."""
         before = self.rounds.get(number - 1)
+        if before and before.planned and self._is_dropped(before):
+            return before.planned.base_model
         return before.published.model if before and before.published else self.started.base_model
 
     def _server_state(self, number: int) -> Ref | None:
         """Return the server state that was published with ``newest_model``."""
         before, origin = self.rounds.get(number - 1), self.started.forked_from
+        if before and before.planned and self._is_dropped(before):
+            return before.planned.server_state
         if before and before.published:
             return before.published.server_state
         return origin.server_state if origin is not None else None
@@ -428,7 +451,7 @@ class RunState:
     def _weight(self, user: str) -> int:
         """Return the weight of the user's update: the number of labelled examples, or the most for a real user."""
         if user in self._real:
-            return MAX_WEIGHT
+            return self.started.config.images_per_user if self._has_places else MAX_WEIGHT
         return sum(label is not None for label in self.labelled[user].labels)
 
     def _task(self, user: str, planned: RoundPlanned, epochs: int | None) -> TaskAssigned:
@@ -436,7 +459,7 @@ class RunState:
         return TaskAssigned(
             run=self.run,
             round=planned.round,
-            user=user,
+            user=self.name_in_round(user, planned.round),
             shard=labelled.shard if labelled else None,
             labels=labelled.labels if labelled else (),
             spec=planned.spec,
@@ -455,7 +478,7 @@ class RunState:
     def _finish(self, last: int, reason: str = "") -> Intent | None:
         """Finish a run that has all its models, once the last one is evaluated or its evaluation has failed."""
         progress = self.rounds[last]
-        if progress.evaluated:
+        if progress.evaluated or progress.failed or (self._has_places and not self.started.config.has_held_out):
             return self._finished_event("completed", reason, last)
         if progress.evaluation_failed is not None:
             missing = f"the model of round {last} has no evaluation: {progress.evaluation_failed.reason}"

@@ -148,8 +148,7 @@ class PrivacyBudget(Budget):
         if tasks < (fewest := self.min_users):
             reason = f"the round would have {number_of(tasks, 'users')}, and the helpers need {fewest} (--min-users)"
             return RoundFailed(run=self._started.run, round=number, reason=reason, code="too_few")
-        earlier = self._tasks_before(number)
-        most = max(max(earlier.values(), default=0), max((earlier[user] + 1 for user in users), default=0))
+        most = self._most_tasks(number, users)
         planned = RoundProtection(clip_norm=self._clip_norm(before.privacy if before else None), participations=most)
         return RoundTerms(planned, self._for_clients(planned))
 
@@ -157,6 +156,10 @@ class PrivacyBudget(Budget):
         """Return whether the clients of a round got another norm or other statements than its events have."""
         planned = plan.protection
         return planned is not None and not self.awaited and spec.protection != self._for_clients(planned)
+
+    def _most_tasks(self, number: int, users: Collection[str]) -> int:
+        earlier = self._tasks_before(number)
+        return max(max(earlier.values(), default=0), max((earlier[user] + 1 for user in users), default=0))
 
     def _clip_norm(self, previous: RoundPrivacy | None) -> float:
         config = self._started.config
@@ -182,3 +185,13 @@ class PrivacyBudget(Budget):
         terms = self.terms
         budget = "" if terms.epsilon is None else f" (ε = {terms.epsilon:g}, δ = {terms.delta:g})"
         return f"the privacy budget is spent{budget}: fewer than {terms.min_users} users may take part again"
+
+
+class VisitorBudget(PrivacyBudget):
+    """The terms for visitors. Each browser counts its own rounds, so the server assumes the most that are allowed."""
+
+    def _tasks_before(self, number: int) -> Counter[str]:
+        return Counter()
+
+    def _most_tasks(self, number: int, users: Collection[str]) -> int:
+        return min(number, self.terms.max_participations)

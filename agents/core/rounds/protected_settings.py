@@ -8,7 +8,13 @@ from typing import Any
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.rounds.privacy_budget import largest_clip_norm
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.protection import MAX_NOISE, MIN_CLIP_NORM, ProtectionSpec
+from fedbus.agents.core.schemas.protection import (
+    DEFAULT_MIN_USERS,
+    DEFAULT_NOISE,
+    MAX_NOISE,
+    MIN_CLIP_NORM,
+    ProtectionSpec,
+)
 from fedbus.agents.core.schemas.run_config import FEDNOVA, SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.setting_list import Settings, tables_merged
 from fedbus.agents.core.strategies.accumulators import RunningMean
@@ -119,11 +125,13 @@ def _impossible_numbers(config: RunConfig, spec: ProtectionSpec) -> Iterator[Con
     if stragglers is not None and stragglers.drop:
         updates = min(updates, config.selected_users - int(stragglers.fraction * config.selected_users + 0.5))
     if updates < spec.min_users:
-        users = "more `sites`" if config.sites else "more `users`"
+        users = f"more `{'sites' if config.sites else 'visitors.places' if config.visitors else 'users'}`"
         more = "a larger `asynchronous.buffer`" if config.asynchronous and config.asynchronous.buffer else users
         yield (
             f"a round has {number_of(updates, 'updates')}, and helpers reveal no sum of fewer than {spec.min_users}",
-            f"use {more} or a larger `fraction`; a smaller `protection.min_users` hides each update among fewer",
+            f"use {more}"
+            if config.visitors
+            else f"use {more} or a larger `fraction`; a smaller `protection.min_users` hides each update among fewer",
         )
     terms = terms_of(config)
     if terms.max_participations == 0:
@@ -131,6 +139,13 @@ def _impossible_numbers(config: RunConfig, spec: ProtectionSpec) -> Iterator[Con
             f"with `protection.noise={terms.noise:g}`, one round spends more than "
             f"`protection.epsilon={spec.epsilon:g}`",
             "omit `protection.noise`",
+        )
+    if config.visitors and (terms.noise < DEFAULT_NOISE or terms.min_users < DEFAULT_MIN_USERS):
+        yield (
+            f"browsers train own examples only with a noise of at least {DEFAULT_NOISE}, and for sums of at least "
+            f"{DEFAULT_MIN_USERS} visitors",
+            f"use `visitors.places={DEFAULT_MIN_USERS}` or more with `protection.epsilon=8`; in a plain run, "
+            "`quorum.fraction` sets the fewest visitors of a round",
         )
     if terms.noise > MAX_NOISE:
         yield f"this budget needs a noise above {MAX_NOISE:,.0f}", "use a larger `protection.epsilon` or fewer `rounds`"

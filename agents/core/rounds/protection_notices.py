@@ -137,9 +137,12 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
             f"else's helper: name both {OWN_HELPER} and the other one in `protection.helpers`.",
             True,
         )
-    if not config.sites:
+    if not config.has_real_users:
         yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
-    yield Notice("One hostile client can spoil a sum, so invite only people whom you know.")
+    if config.visitors:
+        yield Notice("One hostile visitor can spoil each sum that it is in, unnoticed. Watch the scores.", True)
+    else:
+        yield Notice("One hostile client can spoil a sum, so invite only people whom you know.")
     if config.steps.select == "mismatched":
         yield Notice(
             "The time of a task reveals how many images were misclassified: use `training.train_on=all`.", True
@@ -147,7 +150,7 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
 
 
 def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunConfig | None) -> Iterator[str]:
-    if (last := _last_round(config, terms)) < config.rounds:
+    if not config.visitors and (last := _last_round(config, terms)) < config.rounds:
         stragglers = config.training.stragglers
         is_exact = terms.noise and config.asynchronous is None and not (stragglers and stragglers.drop)
         yield (
@@ -172,7 +175,7 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
             f"A δ that is not below 1 / users allows revealing a user: use `protection.delta={0.1 / config.users:.0e}`."
         )
     elif terms.is_weak and terms.epsilon <= LARGEST_USEFUL_EPSILON:
-        judged = epsilon_of(terms.noise, terms.max_participations, DEFAULT_DELTA)
+        judged = epsilon_of(terms.noise / terms.sensitivity, terms.max_participations, DEFAULT_DELTA)
         yield f"Clients judge ε at δ = {DEFAULT_DELTA:g}. There it is {judged:g}, too weak for a formal promise."
     if earlier is not None and earlier.protection is not None and terms_of(earlier).noise:
         total = epsilon_together(terms, terms_of(earlier))
@@ -194,7 +197,9 @@ def _last_round(config: RunConfig, terms: Terms) -> int:
 def _useful_epsilon(config: RunConfig, share: float) -> int | None:
     """Return a whole ε with which the run gets no warning about its noise, or None if it is too large for a promise."""
     terms = terms_of(config)
-    epsilon = epsilon_of(terms.noise * WARNED_NOISE_SHARE / share, terms.max_participations, terms.delta)
+    epsilon = epsilon_of(
+        terms.noise / terms.sensitivity * WARNED_NOISE_SHARE / share, terms.max_participations, terms.delta
+    )
     return math.ceil(epsilon) if epsilon <= LARGEST_USEFUL_EPSILON else None
 
 
@@ -209,6 +214,8 @@ def _remedies(config: RunConfig, parameters: int, share: float) -> str:
     """Return the changes that each remove the warning about the noise."""
     excess = share / WARNED_NOISE_SHARE
     users = number_of(math.ceil(config.users * excess), "users")
+    if config.visitors:
+        users += " in a round (`visitors.places`)"
     if config.asynchronous is not None and config.asynchronous.buffer:
         users += f" with `asynchronous.buffer={math.ceil(config.round_updates * excess)}`"
     remedies = [users]

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.privacy.masks import blank_metrics
-from fedbus.agents.core.rounds.privacy_budget import Budget, PrivacyBudget, UsersOfRound
+from fedbus.agents.core.rounds.privacy_budget import Budget, PrivacyBudget, UsersOfRound, VisitorBudget
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.unmasking import MaskedRoundSum
 from fedbus.agents.core.rounds.update_checks import (
@@ -108,7 +108,7 @@ class _Masked(Protection):
         self.helpers = helpers
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
-        return PrivacyBudget(started, assigned)
+        return (VisitorBudget if started.config.visitors else PrivacyBudget)(started, assigned)
 
     def admits(self, *, can_mask: bool) -> bool:
         return can_mask

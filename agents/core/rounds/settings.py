@@ -14,6 +14,7 @@ from fedbus.agents.core.learning.task_types import check_task_type, traits_of
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
+from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import (
     FEDNOVA,
@@ -53,7 +54,7 @@ def check_settings(config: RunConfig) -> None:
     """
     if config.kind != OWN_CODE or not config.code_digest:
         check_task_type(config.kind)
-    for reason, hint in site_conflicts(config):
+    for reason, hint in (*visitor_conflicts(config), *site_conflicts(config)):
         raise SettingsConflictError(reason, hint=hint)
     check_protection(config)
     if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(config.round_updates):

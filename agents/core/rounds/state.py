@@ -54,11 +54,12 @@ class PendingUpdate:
     sequence: int
     update: UpdateSubmitted
     has_weight_one: bool = False
+    capped_weight: int | None = None
 
     @property
     def weight(self) -> int:
-        """The weight in the mean: the user's number of labelled examples, unless the run has equal weights."""
-        return 1 if self.has_weight_one else self.update.metrics.examples
+        """The weight in the mean: the user's number of labelled examples, unless weights are equal or capped."""
+        return 1 if self.has_weight_one else self.capped_weight or self.update.metrics.examples
 
 
 @dataclass(frozen=True)

@@ -82,9 +82,12 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
         UpdateRefusedError: ``metrics``.
     """
     config, labels = expected.config, expected.labels
-    if config.real_users and not labels:
-        if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= MAX_WEIGHT:
-            raise UpdateRefusedError("metrics", f"a real user has 1 to {MAX_WEIGHT} own examples, and no predictions")
+    if config.has_real_users and not labels:
+        most = config.images_per_user if config.visitors else MAX_WEIGHT
+        if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= most:
+            raise UpdateRefusedError("metrics", f"a real user has 1 to {most} own examples, and no predictions")
+        if metrics.corrected > metrics.judged:
+            raise UpdateRefusedError("metrics", "corrected is at most judged")
         return
     if metrics.own_examples:
         # The gateway cannot see these examples. It checks that there are as many as the task has labelled ones.

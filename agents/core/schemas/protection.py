@@ -98,7 +98,7 @@ class ProtectionSpec(Frozen):
         label="Most rounds for a user",
         ge=1,
         le=10_000,
-        default_text="what the rounds need, within the budget",
+        default_text="what the rounds need, within the budget; 3 for visitors",
     )
     adaptive_clipping: bool = setting(
         False,

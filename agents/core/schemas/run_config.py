@@ -324,7 +324,7 @@ class QuorumSpec(Frozen):
     deadline_s: float = setting(
         300.0,
         "Seconds after which a round without its quorum is extended, or fails. At sites: after which a round with "
-        "its quorum leaves an absent site out.",
+        "its quorum leaves an absent site out. With visitors: after which a silent one loses its place at the latest.",
         gt=0,
         le=86_400,
         option="--deadline",

@@ -17,6 +17,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting import LIMITS, Declaration, Group, parse_settings, setting
+from fedbus.agents.core.schemas.visitors import NO_FORM
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
 
@@ -77,10 +78,19 @@ class SourcesSpec(Frozen):
         metavar="SITE.json",
         why_no_form=_NO_PATHS,
     )
-    like: Path | None = _site_source("Schema of the sites' data, which fedbus site schema writes.")
+    like: Path | None = _site_source("Schema of the data of sites or visitors. fedbus site schema writes one.")
     code: Path | None = _site_source("The sites' own code: a Python file, or flower:FOLDER. Each site has a copy.")
     initial: Path | None = _site_source("File with the first model of own code, in place of its function initial.")
     python: Path | None = _site_source("Interpreter that calls the code's function initial, if not that of fedbus.")
+    classes: tuple[str, ...] = setting(
+        (),
+        "With visitors: classes for a new head of the pretrained model, which can also be a text encoder. Give names "
+        "with commas between them, or a file with one on each line.",
+        default_text="those of the model",
+        metavar="NAMES",
+        group="Visitors",
+        why_no_form=NO_FORM,
+    )
 
 
 class _RunWithSources(RunConfig, defer_build=True):

@@ -6,8 +6,6 @@ and the gateway gives each place to another visitor.
 
 from __future__ import annotations
 
-from typing import Any
-
 from pydantic import Field
 
 from fedbus.agents.core.schemas.setting import setting
@@ -56,11 +54,6 @@ class VisitorSpec(Frozen):
     has_held_out: bool = setting(
         False, "Whether the server evaluates each model.", why_no_option="the held-out data determine it"
     )
-
-
-def as_table(given: Any) -> Any:
-    """Return the table ``visitors`` for a number of places. Other values pass."""
-    return {"places": given} if type(given) is int else given
 
 
 def place_name(user: str, number: int) -> str:

@@ -12,6 +12,7 @@ from typing import Any
 
 from fedbus.agents.core.rounds.protected_settings import with_same_noise
 from fedbus.agents.core.rounds.user_states import UserStates
+from fedbus.agents.core.rounds.visitor_settings import with_places
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundClosed,
@@ -106,7 +107,11 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -
     Raises:
         FedbusError: a site has no valid invitation, or the changes move the data between server and sites.
     """
-    config, changes = started.config, dict(changes)
+    config, changes = started.config, with_places(changes, started.config)
+    if changes.get("visitors") and not config.visitors:
+        raise RunFileError(
+            f"{started.run} has no visitors", hint="start a run with `sources.model` or `sources.artifacts`"
+        )
     if not config.sites:
         if changes.get("sites"):
             raise RunFileError(f"{started.run} has its examples on the server", hint="leave `sites` out")
@@ -122,9 +127,9 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -
 
 def check_on_server(started: RunStarted) -> None:
     """Raise DataAtSitesError if a run cannot be forked or simulated again, because its sites keep the data."""
-    if started.config.sites:
+    if started.config.has_real_users:
         raise DataAtSitesError(
-            f"the examples and states of {started.run} stay at its sites",
+            f"the examples and states of {started.run} stay at its {'sites' if started.config.sites else 'visitors'}",
             hint=f"continue there: fedbus run start --from {started.run}",
         )
 
@@ -162,7 +167,9 @@ def _check_changes(started: RunStarted, changes: Settings, *, has_data: bool) ->
     if has_data:
         return
     changed = [path for path, _ in flat(changes) if path in PARTITION_PATHS or path.startswith("sources.")]
-    if changed and not started.config.sites:
+    if started.config.visitors and "sources" in changes:
+        raise RunFileError(f"the new run has the classes and the held-out examples of {run}", hint="name no files")
+    if changed and not started.config.has_real_users:
         raise RunFileError(
             f"{changed[0]} cannot be changed, because the new run uses the partition of {run}",
             hint="pass `sources.data=DATASET` to create a new partition",

@@ -32,6 +32,7 @@ def build_pretrained(
     *,
     report: Callable[[str], None] = lambda line: None,
     stage: Callable[[str], None] = lambda text: None,
+    takes_texts: bool = False,
 ) -> Path:
     """Return the folder with the artifacts of a model. Build them if this account has none yet.
 
@@ -40,6 +41,7 @@ def build_pretrained(
         classes: class names for a new head. By default, the model keeps its own head.
         report: called with a line for the operator if the model has to be built.
         stage: called with a short text before each slow part of the build.
+        takes_texts: whether the model may be a text encoder.
 
     Raises:
         ExportError: torch is not installed, or the model cannot be loaded or exported.
@@ -53,6 +55,7 @@ def build_pretrained(
         from fedbus.artifacts.sources.image_classifier import load_base
         from fedbus.artifacts.sources.mobilenet import load_mobilenet
         from fedbus.artifacts.sources.saved_models import prepare_model_folder
+        from fedbus.artifacts.sources.text_models import is_text_classifier, load_text_classifier
     except ModuleNotFoundError as error:
         raise missing_package_error(error) from error
     stage(f"loading {model}")
@@ -63,7 +66,11 @@ def build_pretrained(
     if model == FEW_PHOTOS_MODEL:
         base = load_mobilenet(classes, stage=stage)
     else:
-        base = load_base(prepare_model_folder(model, cache_folder(), report=report), classes=classes, stage=stage)
+        source = prepare_model_folder(model, cache_folder(), report=report)
+        if takes_texts and is_text_classifier(source):
+            base = load_text_classifier(source, classes=classes, remedy="name the classes: `sources.classes=spam,fine`")
+        else:
+            base = load_base(source, classes=classes, stage=stage)
     if assumed := pixels_warning(build_artifacts(base, options, folder, command=command, stage=stage)):
         report(assumed)
     return folder

@@ -7,7 +7,7 @@ run between the two.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from pathlib import Path
@@ -42,6 +42,13 @@ from fedbus.data.encodings import parse_toml, read_text
 
 _TABLES = {"training": "epochs", "labelling": "provider", "sources": "data"}
 """Settings that are always tables, each with one of its settings."""
+
+
+_SHORT_FORMS: dict[tuple[str, str], Callable[[Any], Any]] = {
+    ("", "visitors"): lambda given: {"places": given} if type(given) is int else given,
+    ("sources", "classes"): lambda given: [str(given)] if isinstance(given, str | Path) else given,
+}
+"""Expands a single value to the table or the list of a setting, by its table and name."""
 
 
 class RunFileError(FedbusError):
@@ -116,7 +123,8 @@ def resolve_settings(content: Settings, folder: Path, where: str = "settings") -
         training.setdefault("augmentation", default_augmentation().model_dump())
         _check_keys(content, "")
         # With sites or stored objects, ``sources.users`` names the sample although the run has other data.
-        only_sample = objects is None and not (sources.sites or content.get("sites")) and is_sample(sources.users)
+        is_elsewhere = sources.sites or content.get("sites") or content.get("visitors")
+        only_sample = objects is None and not is_elsewhere and is_sample(sources.users)
         config = with_defaults(RunConfig.model_validate(content), sample=only_sample)
         labelling = with_absolute_model(config.labelling, folder)
         config = config.model_copy(update={"labelling": labelling})
@@ -202,6 +210,7 @@ def config_names(settings: Settings, table: str = "") -> dict[str, Any]:
     known = {name: each for each in settings_in(table) for name in (each.name, each.field_name)}
     result: dict[str, Any] = {}
     for name, value in settings.items():
+        value = _SHORT_FORMS.get((table, name), lambda same: same)(value)
         if (setting := known.get(name)) is None:
             result[name] = value
         elif setting.field_name in result:

@@ -86,7 +86,9 @@ async def start_run(
     return await publish_start(bus, run, config, stored, simulated)
 
 
-def _site_users(config: RunConfig) -> tuple[UserShard, ...]:
+def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
+    if config.visitors:
+        return tuple(UserShard(user=f"place-{number + 1}", shard=None) for number in range(config.users))
     return tuple(UserShard(user=site, shard=None, holder=holder_of(site)) for site in config.sites)
 
 
@@ -95,7 +97,12 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
     check_protected_start(config, manifest.trainable_count)
     if isinstance(manifest, ArtifactManifest):
         check_methods(config, manifest)
-    dataset = await put_document(bus.objects, RunDataset(users=_site_users(config), held_out=None, **sources.fields))
+    held_out = None
+    if (it := sources.held_out) is not None:
+        held_out = await bus.objects.put(encode_examples(it.examples, it.labels), media_type=MEDIA_TYPE)
+    dataset = await put_document(
+        bus.objects, RunDataset(users=_real_users(config), held_out=held_out, **sources.fields)
+    )
     artifacts = await put_artifacts(bus, manifest, sources.artifacts)
     return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, partition=None)
 
@@ -118,11 +125,11 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
             f"the run's dataset {refs['dataset'].name} is malformed: {describe_error(error)}",
             hint="replace [objects] by files under [sources]",
         ) from None
-    if bool(config.sites) != (dataset.held_out is None):
+    if config.has_held_out == (dataset.held_out is None):
         where, hint = ("on the server", "leave `sites` out") if config.sites else ("at sites", "name them in `sites`")
         raise DataMismatchError(f"the earlier run has its examples {where}", hint=hint)
-    if config.sites:
-        dataset = dataset.model_copy(update={"users": _site_users(config)})
+    if config.has_real_users:
+        dataset = dataset.model_copy(update={"users": _real_users(config)})
         refs["dataset"] = await put_document(bus.objects, dataset)
     if len(dataset.users) != config.users:
         raise DataMismatchError(

@@ -83,11 +83,12 @@ class RunObjects(BaseModel):
 
 @dataclass(frozen=True)
 class SiteSources:
-    """The model of a run at sites, which keep their data.
+    """The model of a run with sites or visitors, which keep their data.
 
     Attributes:
         fields: the fields of ``RunDataset`` that tell sites how to read their data.
         code, python: own code and its interpreter, with which a simulation trains. Neither is stored.
+        held_out: examples on which the server measures the models of visitors.
     """
 
     artifacts: Path
@@ -95,6 +96,7 @@ class SiteSources:
     fields: Mapping[str, Any]
     code: str | None = None
     python: Path | None = None
+    held_out: Dataset | None = None
 
 
 AnySources = RunSources | RunObjects | DataForModel | SiteSources
@@ -134,6 +136,8 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
     """
     if config.sites:
         raise DataMismatchError("a run at sites has no data on the server", hint="use `sources.like` or `sources.code`")
+    if config.visitors:
+        raise DataMismatchError("a run with visitors has no data on the server", hint="leave `sources.data` out")
     if config.users > MAX_USERS:
         raise DataMismatchError(
             f"a run has at most {MAX_USERS:,} users with examples, not {config.users:,}",

@@ -31,6 +31,8 @@ def as_toml(started: RunStarted) -> str:
     head = _HEAD.format(run=started.run, partition=json.dumps(started.partition or RunSources.partition))
     if started.config.sites:
         head = head.partition("# artifacts =")[0] + '# like = "schema.json"\n# code = "FILE.py"\n\n'
+    elif started.config.visitors:
+        head = head.partition("# data =")[0] + "\n"
     return head + settings_toml(
         started.config, objects_of(started).model_copy(update={"forked_from": started.forked_from})
     )
@@ -41,6 +43,8 @@ def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = N
     content = file_names(config.model_dump(mode="json"))
     if config.sites:
         del content["users"], content["examples_per_user"]
+    elif config.visitors:
+        del content["users"]
     if isinstance(sources, RunObjects):
         content["objects"] = sources.model_dump()
     elif sources is not None and sources != RunSources():

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.from_run import Successor
-from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
+from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, go_back, new_run_name
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -33,6 +33,7 @@ from fedbus.agents.tools.cli.run_options import (
     round_to_start_from,
     successor_of_options,
 )
+from fedbus.agents.tools.cli.run_source import round_choice
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
 from fedbus.agents.tools.starting.raw_sources import is_raw
@@ -79,7 +80,7 @@ def run_start(
         if site.stem == str(site) and not (site.is_file() or (site / SITE_FILE).exists()):
             raise typer.BadParameter(f"--site takes the file of an edge site; for invited sites, use --sites {site}")
     request = request_of(options, config_file)
-    if is_raw(request.source("data")) or request.settings.get("sites"):
+    if is_raw(request.source("data")) or request.settings.get("sites") or "visitors" in request.settings:
         request = asyncio.run(_checked(run, request))
     asyncio.run(_run_start(run, prepare_in_terminal(request), start_round))
 
@@ -121,11 +122,17 @@ async def _begin(
                 soft_wrap=True,
             )
     at_sites = 0 if config.sites else await users_at_sites(bus, started)
-    simulated = config.users - at_sites - len(config.sites)
+    simulated = 0 if config.has_real_users else config.users - at_sites
     users = [f"{number_of(simulated, 'users')} with {examples_per_user(started)} each"] if simulated else []
     users += [f"{number_of(at_sites, 'users')} at edge sites"] if at_sites else []
     users += [f"{number_of(len(config.sites), 'sites')} ({', '.join(config.sites)})"] if config.sites else []
-    console.print(f"{run}: {' and '.join(users)}, {number_of(config.rounds, 'rounds')}, {config.strategy}")
+    users += [f"{number_of(config.users, 'visitors')} in a round"] if config.visitors else []
+    rounds = "no last round" if config.is_endless else number_of(config.rounds, "rounds")
+    console.print(f"{run}: {' and '.join(users)}, {rounds}, {config.strategy}")
+    if config.visitors:
+        console.print(
+            f"get a link and HTML for visitors with: fedbus token create --role train --run {run}", soft_wrap=True
+        )
     if start_round:
         console.print(f"round 1 started; follow it with: fedbus watch {run}")
     else:
@@ -144,6 +151,14 @@ async def round_start(
     ] = None,
     deadline: Annotated[float | None, option_of("quorum.deadline_s", default_text="the run's deadline")] = None,
     fraction: Annotated[float | None, option_of("fraction", default_text="the run's fraction")] = None,
+    from_round: Annotated[
+        str | None,
+        typer.Option(
+            "--from",
+            metavar="ROUND",
+            help="With visitors: drop the open round, and go back to the model of this one: its number, 0 or best.",
+        ),
+    ] = None,
 ) -> None:
     """Start the first round of a run. Later rounds start automatically.
 
@@ -152,6 +167,12 @@ async def round_start(
     """
     request = RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction)
     async with connected("cli", writes=True) as bus:
+        if from_round is not None:
+            if request != RoundStarted(run=run, round=1):
+                raise typer.BadParameter("--from takes no other option")
+            earlier, number = await go_back(bus, run, round_choice(from_round))
+            console.print(f"{run} goes back to the model of round {earlier}, and continues with round {number}")
+            return
         created = await begin_round(bus, request)
         console.print(f"round {number} of {run} {'started' if created else 'was started before'}")
         if created:

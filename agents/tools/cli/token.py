@@ -106,10 +106,11 @@ async def create(
         first = None if run is None else await first_event(bus, run)
     typer.echo(token)
     errors.print(f"token {record.id}, role {record.role}{_limits(record)}. It cannot be shown again.", style="dim")
-    if run is not None:
-        for line in _how_to_use(token, record):
-            errors.print(line, soft_wrap=True)
     started = first.event.data if first else None
+    if run is not None:
+        has_visitors = isinstance(started, RunStarted) and started.config.visitors
+        for line in _how_to_use(token, record, "events" if has_visitors else "examples"):
+            errors.print(line, soft_wrap=True)
     if record.role == "train" and not (isinstance(started, RunStarted) and is_defended(started.config)):
         errors.print(UNCLIPPED, soft_wrap=True)
     if run is not None and first is None:
@@ -149,7 +150,7 @@ async def revoke(
     console.print(f"{record.id} is revoked")
 
 
-def _how_to_use(token: str, record: TokenRecord) -> list[str]:
+def _how_to_use(token: str, record: TokenRecord, shared: str) -> list[str]:
     """Return a link for a token for one run, and if it may train, the lines for a web page."""
     known = read_connection()
     gateway = (os.environ.get("FEDBUS_GATEWAY_URL") or (known and known.gateway_url) or DEFAULT_GATEWAY_URL).rstrip("/")
@@ -160,7 +161,7 @@ def _how_to_use(token: str, record: TokenRecord) -> list[str]:
         "in a web page whose origin is in FEDBUS_GATEWAY_ORIGINS (docs/any_page.md):",
         f'  <script type="module" src="{gateway}/client-element.js"></script>',
         f'  <fedbus-client gateway="{gateway}" token="{token}"></fedbus-client>',
-        f"Everybody who has it can read the models and examples of {record.run}, and send updates (docs/security.md).",
+        f"Everybody who has it can read the models and {shared} of {record.run}, and send updates (docs/security.md).",
     ]
     if record.limits.clients is None:
         lines.append("Without --clients, its clients can take all connections of the gateway.")

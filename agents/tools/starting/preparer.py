@@ -15,6 +15,7 @@ from numbers import Real
 from pathlib import Path
 from typing import Any
 
+from fedbus.agents.core.rounds.visitor_settings import with_places
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.setting_list import SITE_SOURCES, Settings, all_settings, nested, tables_merged
 from fedbus.agents.core.strategies.registry import create_strategy
@@ -46,6 +47,7 @@ from fedbus.agents.tools.starting.raw_sources import check_labels, is_raw, label
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
 from fedbus.agents.tools.starting.site_run import prepare_at_sites
+from fedbus.agents.tools.starting.visitor_run import prepare_for_visitors
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.dataset import MANIFEST_NAME, load_dataset
 from fedbus.data.errors import PreparationError
@@ -85,11 +87,15 @@ class RunPreparer:
             RunFileError: a setting is unknown or has an invalid value.
             FedbusError: settings contradict each other, or data, model or labeller cannot be used.
         """
-        if request.knows_sites:
-            request = replace(request, settings=convert_counts(request.settings))
+        has_visitors = request.is_live and "visitors" in request.settings
+        if "classes" in request.settings.get("sources", {}) and "visitors" not in request.settings:
+            raise WrongUsageError("`sources.classes` needs `visitors.places`; the data of other runs name the classes")
+        if request.knows_sites or has_visitors:
+            request = replace(request, settings=convert_counts(with_places(request.settings)))
             if "objects" in request.settings:
                 return resolve_settings(request.settings, request.folder, request.origin)
-            before_labels(run := prepare_at_sites(request, self._new_folder(), self._listener))
+            prepare = prepare_for_visitors if has_visitors else prepare_at_sites
+            before_labels(run := prepare(request, self._new_folder(), self._listener))
             return run
         settings, conventions = self.fit(request), request.conventions
         if conventions.always_recommends or request.source("model"):
@@ -235,6 +241,8 @@ def check_sources(request: RunRequest) -> None:
         raise WrongUsageError(
             "only a live run can have `sites`", hint="use fedbus run start, or fedbus.simulate(sites={NAME: FILE})"
         )
+    if request.settings.get("visitors"):
+        raise WrongUsageError("only a live run can have visitors", hint="use fedbus run start")
     for name in filter(request.source, SITE_SOURCES):
         raise WrongUsageError(f"`sources.{name}` is only for runs at sites", hint="name them with `sites`")
     if request.source("model") is None:

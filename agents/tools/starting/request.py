@@ -58,6 +58,7 @@ class RunRequest:
         folder: start of relative paths.
         origin: names the settings in error messages.
         knows_sites: whether the run is at sites, which the requester has found invited or will simulate.
+        is_live: whether the run starts on a bus, where visitors can reach it.
     """
 
     settings: Settings
@@ -65,6 +66,7 @@ class RunRequest:
     folder: Path = Path()
     origin: str = "settings"
     knows_sites: bool = False
+    is_live: bool = False
 
     @classmethod
     def from_file(cls, path: Path) -> RunRequest:
@@ -74,7 +76,7 @@ class RunRequest:
     async def at_invited(self, bus: Bus) -> RunRequest:
         """Return the request with the final names of its sites. Raise WrongUsageError if one is not invited."""
         settings = await with_invited(bus, self.settings)
-        return replace(self, settings=settings, knows_sites=bool(settings.get("sites")))
+        return replace(self, settings=settings, knows_sites=bool(settings.get("sites")), is_live=True)
 
     def source(self, name: str) -> Path | None:
         """Return a path of the table ``sources``. Values of other types are refused later, with all settings."""

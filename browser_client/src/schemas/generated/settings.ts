@@ -24,7 +24,7 @@ export const SETTING_HELP = {
   masked: 'Sites mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3 with the largest --max-update-norm.',
   'quorum.fraction': 'Fraction of a round\'s users whose updates close it. Below 1, the result depends on timing. A round also waits for every connected site.',
   'quorum.grace_s': 'Seconds to wait for further updates after the quorum.',
-  'quorum.deadline_s': 'Seconds after which a round without its quorum is extended, or fails. At sites: after which a round with its quorum leaves an absent site out.',
+  'quorum.deadline_s': 'Seconds after which a round without its quorum is extended, or fails. At sites: after which a round with its quorum leaves an absent site out. With visitors: after which a silent one loses its place at the latest.',
   'quorum.extensions': 'How many times in a row the deadline is extended although no client made progress.',
   'labelling.provider': 'Source of the labels: truth (the dataset\'s labels), model or model:NAME (an image classifier on the labeller\'s machine), recorded (a file) or openai (a vision model behind an API).',
   'labelling.model': 'With the labeller openai: the name of a vision model. With the labeller model: a name on the Hugging Face hub, such as microsoft/resnet-50, or a folder written by save_pretrained.',

@@ -1,0 +1,55 @@
+"""Decide which visitor may take a place of a round.
+
+A visitor chooses its own name, so one person can be many. The places of one network address are therefore limited too.
+Events have no addresses, so each gateway counts them alone, and forgets them when it restarts.
+"""
+
+from __future__ import annotations
+
+import functools
+import ipaddress
+
+from fedbus.agents.core.client_protocol.connections import ClientSession
+from fedbus.agents.core.client_protocol.leases import Lease, LeaseTable
+from fedbus.agents.core.client_protocol.runs import Runs
+
+_OWN_MACHINE = ("127.0.0.1", "::1")
+"""Addresses without a limit, so that operators can try their page with several browsers."""
+
+
+@functools.lru_cache(maxsize=4096)
+def network_of(address: str) -> str:
+    """Return an IPv4 address, or the /64 network of an IPv6 address: a household can use all of its addresses."""
+    try:
+        parsed = ipaddress.IPv6Address(address)
+    except ValueError:
+        return address
+    return str(parsed.ipv4_mapped or ipaddress.IPv6Network((int(parsed), 64), strict=False))
+
+
+class PlaceRules:
+    """Counts the places that visitors work on or have filled."""
+
+    def __init__(self, runs: Runs, leases: LeaseTable) -> None:
+        self._runs, self._leases = runs, leases
+
+    def fill(self, lease: Lease) -> None:
+        """Count an accepted update at once. The gateway reads its event later."""
+        if (round_ := self._runs.visitor_round(*lease.key[:2])) is not None:
+            round_.clients.add(lease.record.client)
+            round_.networks[network_of(lease.address)] += 1
+
+    def allows(self, visitor: ClientSession, run: str, number: int | None = None) -> bool:
+        """Return whether a visitor may take a place of a round, by default of the run's newest one."""
+        round_ = self._runs.visitor_round(run, number)
+        if round_ is None or round_.plan is None or round_.over or visitor.client in round_.clients:
+            return False
+        held, network = self._leases.within((run, round_.plan.round)), network_of(visitor.address)
+        if any(lease.record.client == visitor.client for lease in held):
+            return False
+        taken = round_.networks[network] + sum(network_of(lease.address) == network for lease in held)
+        return taken < round_.per_address or visitor.address in _OWN_MACHINE
+
+    def has_any_for(self, visitor: ClientSession) -> bool:
+        """Return whether a visitor may take a place in some run now."""
+        return any(self._runs.admits(visitor, run) and self.allows(visitor, run) for run in self._runs.models)

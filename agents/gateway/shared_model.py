@@ -1,0 +1,46 @@
+"""``GET /runs/<run>/model``: the references with which a page loads a run's model."""
+
+from __future__ import annotations
+
+from starlette.requests import Request
+from starlette.responses import JSONResponse, PlainTextResponse, Response
+
+from fedbus.agents.core.client_protocol.shared_model import ModelInUse
+from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, RunFinished, RunStarted
+from fedbus.agents.core.schemas.visitors import SharedModel
+from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.bus.interface import stored_events
+from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.bus.schemas.values import NAME_PATTERN
+
+
+class ModelPath:
+    """The endpoint. Pages poll it, so it answers from memory, and reads the events of a finished run only once."""
+
+    def __init__(self, driver: CoreDriver) -> None:
+        self._driver = driver
+        self._finished: dict[str, SharedModel] = {}
+
+    async def get(self, request: Request) -> Response:
+        """Serve one request."""
+        run = request.path_params["run"]
+        if not self._driver.core.is_caught_up:
+            return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
+        followed = self._driver.runs.models.get(run)
+        model = followed.described(is_open=True) if followed else self._finished.get(run) or await self._read(run)
+        if model is None:
+            return PlainTextResponse("there is no such run [run_unknown]\n", 404)
+        return JSONResponse(model.model_dump(mode="json"))
+
+    async def _read(self, run: str) -> SharedModel | None:
+        """Read a run that is finished, or too new for this gateway."""
+        bus = self._driver.bus
+        start = await bus.find(events_of_type(RunStarted.TYPE, run)) if NAME_PATTERN.fullmatch(run) else None
+        if start is None or not isinstance(start.event.data, RunStarted):
+            return None
+        model, types = ModelInUse(start.event.data), (RoundPlanned, ModelPublished, RunFinished)
+        async for stored in stored_events(bus, [events_of_type(each.TYPE, run) for each in types]):
+            model.fold(stored.event.data)
+            if isinstance(stored.event.data, RunFinished):
+                self._finished[run] = model.described(is_open=False)
+        return self._finished.get(run) or model.described(is_open=True)
