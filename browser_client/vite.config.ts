@@ -27,7 +27,7 @@ const ONE_FILE = ['viewer', 'kept'];
 export default defineConfig(({ mode }) => ({
   base: './',
   plugins: ONE_FILE.includes(mode)
-    ? [oneFilePlugin(mode === 'kept')]
+    ? [patchOrtPlugin(), oneFilePlugin(mode === 'kept')]
     : [
         patchOrtPlugin(),
         copyOrtPlugin(),

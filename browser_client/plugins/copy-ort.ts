@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import type { Plugin } from 'vite';
+import { patchOrt } from './patch-ort.ts';
 
 const withLoader = (binary: string): string[] => [`${binary}.mjs`, `${binary}.wasm`];
 /** The files that the engines in `src/training/engines/` load, by package. */
@@ -30,7 +31,9 @@ export function copyOrtPlugin(): Plugin {
         for (const fileName of files) {
           const bytes = readFileSync(join(ortFolder(name as keyof typeof FILES), fileName));
           // The source maps are not copied, and development servers complain about missing ones.
-          const source = fileName.endsWith('.mjs') ? String(bytes).replace(/^\/\/# sourceMappingURL=.*$/m, '') : bytes;
+          const source = fileName.endsWith('.mjs')
+            ? patchOrt(String(bytes), fileName).replace(/^\/\/# sourceMappingURL=.*$/m, '')
+            : bytes;
           this.emitFile({ type: 'asset', fileName, source });
         }
       }

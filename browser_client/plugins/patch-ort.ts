@@ -1,4 +1,7 @@
-/** Patches onnxruntime-web 1.19.2 at build time. It frees pointers into the stack, which corrupts its heap. */
+/**
+ * Patches onnxruntime-web at build time. Version 1.19.2 frees pointers into the stack, which corrupts its heap. All
+ * versions reserve 4 GiB of shared memory, which some iPhones refuse.
+ */
 import type { Plugin } from 'vite';
 
 /** The file of onnxruntime-web that the client imports. Module ids end with this name. */
@@ -10,13 +13,24 @@ export const REPLACEMENTS: readonly { readonly from: string; readonly to: string
   { from: 'o.stackRestore(r),o._free(u),o._free(f)', to: 'o.stackRestore(r),o._free(u)' },
 ];
 
-/** Remove the two wrong calls from `code`. Throws if one of them does not occur exactly once. */
-export function patchOrt(code: string): string {
-  return REPLACEMENTS.reduce((patched, { from, to }) => {
+/** Pages of 64 KiB that the memory may grow to: 4 GiB, or else the first of 1 GiB to 128 MiB that the device grants. */
+export const SMALLER_MEMORY = {
+  from: 'new WebAssembly.Memory({initial:256,maximum:65536,shared:!0})',
+  to:
+    '(()=>{let refusal;for(const maximum of[65536,16384,8192,4096,2048])' +
+    'try{return new WebAssembly.Memory({initial:256,maximum,shared:!0})}catch(error){refusal=error}throw refusal})()',
+};
+/** The files that create the memory: the loader of each binary, and the bundle in a lesson's kept model. */
+const WITH_MEMORY = /(simd-threaded(\.asyncify)?|ort\.wasm\.bundle\.min)\.mjs$/;
+
+/** Return a file's code with its patches, if it has any. Throws if a patched text does not occur exactly once. */
+export function patchOrt(code: string, file: string): string {
+  const replacements = file.endsWith(PATCHED_FILE) ? REPLACEMENTS : WITH_MEMORY.test(file) ? [SMALLER_MEMORY] : [];
+  return replacements.reduce((patched, { from, to }) => {
     const found = patched.split(from).length - 1;
     if (found !== 1) {
       throw new Error(
-        `${PATCHED_FILE} contains ${JSON.stringify(from)} ${found} times instead of once. The patch is for another ` +
+        `${file} contains ${JSON.stringify(from)} ${found} times instead of once. The patch is for another ` +
           'version of onnxruntime-web. Install the one in package-lock.json with "npm ci".',
       );
     }
@@ -24,15 +38,15 @@ export function patchOrt(code: string): string {
   }, code);
 }
 
-/** Apply `patchOrt` to the training build of onnxruntime-web, in the page and in workers. */
+/** Apply `patchOrt` to the bundled files of onnxruntime-web, in the page and in workers. */
 export function patchOrtPlugin(): Plugin {
   return {
     name: 'fedbus:patch-ort',
     enforce: 'pre',
     transform(code, id) {
-      if (!id.split('?')[0]!.endsWith(PATCHED_FILE)) return null;
+      const patched = patchOrt(code, id.split('?')[0]!);
       // The source map of the published file refers to sources that are not in the package.
-      return { code: patchOrt(code), map: null };
+      return patched === code ? null : { code: patched, map: null };
     },
   };
 }

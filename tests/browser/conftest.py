@@ -69,6 +69,11 @@ GPU_FLAGS = [
 CSP = "default-src 'self'; script-src 'self' 'wasm-unsafe-eval'; connect-src 'self'; worker-src 'self'"
 ISOLATION = {"Cross-Origin-Opener-Policy": "same-origin", "Cross-Origin-Embedder-Policy": "require-corp"}
 MEDIA_TYPES = {".html": "text/html", ".js": "text/javascript", ".mjs": "text/javascript", ".wasm": "application/wasm"}
+SMALL_DEVICE = """WebAssembly.Memory = new Proxy(WebAssembly.Memory, { construct(Memory, [limits]) {
+  if (limits.shared && limits.maximum > 2048) throw new RangeError('Out of memory');
+  return new Memory(limits);
+} });"""
+"""A script after which a page or a worker cannot reserve more than 128 MiB of shared memory."""
 
 
 def build(mode: str, folder: Path) -> Path:

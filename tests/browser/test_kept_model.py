@@ -20,7 +20,7 @@ from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.data.dataset import load_dataset
 from fedbus.data.images.decoding import read_image
-from tests.browser.conftest import DIST, build, is_dist_current, launched
+from tests.browser.conftest import DIST, SMALL_DEVICE, build, is_dist_current, launched
 from tests.browser.in_firefox import value_in_firefox
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce
@@ -61,6 +61,7 @@ def native_percents(photo: bytes) -> list[float]:
 async def test_the_file_answers_like_the_native_engine_without_a_network(chromium: Browser, kept: Path) -> None:
     async with await chromium.new_context(offline=True) as context:
         page = await context.new_page()
+        await page.add_init_script(SMALL_DEVICE)
         seen: list[str] = []
         page.on("request", lambda request: seen.append(request.url))
         page.on("console", lambda message: seen.append(message.text))

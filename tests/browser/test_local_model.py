@@ -14,6 +14,7 @@ from starlette.responses import Response
 from torch import nn
 
 from fedbus.artifacts.sources.declared_model import Model, Vectors
+from tests.browser.conftest import SMALL_DEVICE
 from tests.browser.local_models import CORS, Server, encoded, static_server
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -277,3 +278,13 @@ async def test_the_cpu_continues_a_training_whose_gpu_is_lost(
     for ours, theirs in zip(epochs, expected, strict=True):
         assert ours["loss"] == pytest.approx(theirs["loss"], rel=1e-2)
         assert ours["validation"] == pytest.approx(theirs["validation"], rel=1e-2)
+
+
+async def test_a_device_that_refuses_to_reserve_4_gib_trains(
+    server: Server, chromium: Browser, client_page: Path
+) -> None:
+    script = SMALL_DEVICE + (client_page / "client-worker.js").read_text()
+    server.answers["package/client-worker.js"] = lambda: Response(script, headers=CORS, media_type="text/javascript")
+    async with server.page(chromium) as page:
+        await page.evaluate(PREPARE)
+        assert await page.evaluate("failure(model.fit(X, y))") == "no error"
