@@ -15,6 +15,9 @@ const UPGRADE_REQUIRED = 426;
 const NO_UPGRADES =
   'the gateway answers, but no WebSocket opens. Probably the proxy does not forward WebSocket upgrades, or changes ' +
   'the header Host. Its operator finds the settings under "Behind a proxy" in docs/deployment.md';
+const HANGS =
+  'the gateway answers, but its WebSocket hangs. This browser, a filter in the network or a proxy holds it back. ' +
+  'Try another browser or network';
 
 /** In the state `waiting`, the connection was lost and the next attempt to connect is due later. */
 export type ConnectionState = 'closed' | 'connecting' | 'open' | 'waiting';
@@ -85,8 +88,10 @@ export class Connection implements UploadChannel {
   tick(): void {
     const now = this.#now();
     if (this.#state === 'waiting' && now >= this.#deadline) this.#connect();
-    else if (this.#state === 'connecting' && now >= this.#deadline) this.#reconnectLater();
-    else if (this.#state === 'open') {
+    else if (this.#state === 'connecting' && now >= this.#deadline) {
+      void this.#checkProxy(HANGS);
+      this.#reconnectLater();
+    } else if (this.#state === 'open') {
       const heartbeat = this.#welcome!.heartbeat_s * 1000;
       if (now - this.#lastReceived >= SILENT_HEARTBEATS * heartbeat) this.#reconnectLater();
       else if (now - this.#lastSent >= heartbeat) this.send({ type: 'ping' });
@@ -116,7 +121,7 @@ export class Connection implements UploadChannel {
     socket.binaryType = 'arraybuffer';
     let hasOpened = false;
     const onLost = (): void => {
-      if (!hasOpened) void this.#checkProxy();
+      if (!hasOpened) void this.#checkProxy(NO_UPGRADES);
       this.#reconnectLater();
     };
     socket.onopen = () => {
@@ -143,17 +148,17 @@ export class Connection implements UploadChannel {
   }
 
   /**
-   * Report a proxy that blocks WebSockets. Browsers hide why one did not open, so this asks over HTTP. A bad network
+   * Report that WebSockets are blocked. Browsers hide why one did not open, so this asks over HTTP. A bad network
    * looks the same, so the connection keeps trying.
    */
-  async #checkProxy(): Promise<void> {
+  async #checkProxy(message: string): Promise<void> {
     const url = this.options.url.replace('ws', 'http');
     const signal = AbortSignal.timeout(HANDSHAKE_TIMEOUT_MS);
     const response = await (this.options.fetch ?? fetch)(url, { signal }).catch(() => null);
     if (this.#state === 'open' || this.#state === 'closed') return;
     this.#blocked = response?.status === UPGRADE_REQUIRED ? this.#blocked + 1 : 0;
     // One such attempt proves nothing: the gateway may have started between the two requests.
-    if (this.#blocked > 1) this.options.onMessage({ type: 'error', code: 'proxy', message: NO_UPGRADES });
+    if (this.#blocked > 1) this.options.onMessage({ type: 'error', code: 'proxy', message });
   }
 
   #receive(data: unknown): void {

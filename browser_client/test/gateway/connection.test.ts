@@ -47,6 +47,23 @@ describe('the connection', () => {
     }
   });
 
+  test('says that its WebSocket hangs after two timeouts', async () => {
+    const network = new FakeNetwork();
+    const messages: ServerMessage[] = [];
+    const connection = network.connection({
+      fetch: () => Promise.resolve(new Response('', { status: 426 })),
+      onMessage: (message) => messages.push(message),
+    });
+    connection.start();
+    for (const state of ['waiting', 'connecting', 'waiting']) {
+      network.now += 10_000;
+      connection.tick();
+      await new Promise((resolve) => setTimeout(resolve));
+      expect(connection.state).toBe(state);
+    }
+    expect(messages).toMatchObject([{ code: 'proxy', message: expect.stringContaining('hangs') }]);
+  });
+
   test('sends a ping only after a heartbeat interval without other messages', () => {
     const network = new FakeNetwork();
     const connection = network.connection();
