@@ -137,16 +137,19 @@ class School:
         count = int((await heading.inner_text()).split()[0])
         async with asyncio.timeout(WAIT_MS / 1000):
             while True:
-                found = [page for page in self.phones if await page.get_by_role("region", name="Secret").count()]
+                found = [page for page in self.phones if await page.get_by_text("You cheat now").count()]
                 if len(found) == count:
                     return found
 
     async def shout(self, saboteurs: Sequence[Page]) -> None:
-        """Let the saboteurs shout."""
+        """Let the class press its buttons. The first saboteur does not, so the teacher shouts for it."""
         await self.press("Let them shout")
-        for page in saboteurs:
-            await page.get_by_role("button", name="times louder").click()
-        await shown(self.teacher.get_by_role("heading", name=f"{len(saboteurs)} of {len(saboteurs)} saboteur"))
+        for page in self.phones:
+            if page is not saboteurs[0]:
+                await page.get_by_role("button", name="times louder" if page in saboteurs else "Pretend").click()
+        await shown(self.teacher.get_by_role("heading", name=f"shout: {len(saboteurs) - 1} of"))
+        await self.press("Shout for them")
+        await shown(self.teacher.get_by_role("heading", name=f"shout: {len(saboteurs)} of"))
 
     async def delete(self) -> None:
         """End the lesson, and wait until the projector lists what is deleted."""

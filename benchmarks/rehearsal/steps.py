@@ -84,6 +84,7 @@ async def rehearse(school: School, link: str, phones: int, on_screen: OnScreen) 
     await school.press("Keep training")
     await school.press("Middle value")
     outcome.scores["defended"] = await school.score(rounds + 1 + DEFENDED_ROUNDS)
+    await shown(saboteurs[0].get_by_text("The class ignored you"))
     await show("5c-defended", saboteurs[0])
 
     await school.teacher.get_by_role("navigation").get_by_role("button", name="end").click()

@@ -35,6 +35,14 @@ HIDE = """hidden => {
     Object.defineProperty(document, 'hidden', { value: hidden, configurable: true });
     document.dispatchEvent(new Event('visibilitychange'));
 }"""
+HANG = """() => {
+    const now = performance.now.bind(performance);
+    let skipped = 0;
+    performance.now = () => now() + skipped;
+    window.Working = WebSocket;
+    WebSocket = class { constructor() { skipped += 10_000; } close() {} };
+}"""
+"""Makes new WebSockets hang. Each one moves the page's clock to its timeout."""
 
 
 def drawn(shape: str, count: int, phone: int) -> list[bytes]:
@@ -93,6 +101,20 @@ async def check_refusals(teacher: httpx.AsyncClient, phone: Page) -> None:
         assert code in answer.text
 
 
+async def check_hanging_socket(teacher: Page, phone: Page) -> None:
+    """Check that both pages name a WebSocket that neither opens nor fails, until one opens."""
+    await phone.evaluate(HANG)
+    await phone.evaluate(HIDE, False)
+    await shown(phone.get_by_role("heading", name="cannot connect"))
+    notices = [page.get_by_text("blocks the connection") for page in (phone, teacher)]
+    for notice in notices:
+        await shown(notice)
+    await phone.evaluate("void (WebSocket = Working)")
+    await phone.evaluate(HIDE, False)
+    for notice in notices:
+        await expect(notice).to_be_hidden()
+
+
 async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
     browser: Browser, client_page: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -104,8 +126,10 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
     async with lesson_here() as (link, client):
         await school.arrive(link)
         await school.press("Open the lesson")
+        await shown(school.teacher.get_by_text("A hotspot admits only about 8 phones"))
         await school.join(2)
         awake, locked = school.phones
+        await shown(awake.get_by_text("Auto-Lock"))
         assert not await awake.evaluate("isSecureContext")
         assert "token" not in school.teacher.url
         posted: list[int] = []
@@ -118,6 +142,8 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
         await shown(awake.get_by_role("img", name="photo 5 of <b>Bälle</b>"))
         await wait_for(lambda: is_ready(client, 2))
         await school.press("Next: train")
+        await check_hanging_socket(school.teacher, locked)
+        await wait_for(lambda: is_ready(client, 2))
 
         await locked.evaluate(HIDE, True)
         await shown(school.teacher.get_by_text("1 asleep"))
@@ -170,6 +196,8 @@ async def test_a_class_goes_through_all_six_steps(
     async def check(name: str, page: Page) -> None:
         await page.evaluate(AXE.read_text())
         assert await problems_of(page) == [], name
+        if name == "projector-5c-defended":
+            await expect(page.locator(".changes i").last).to_have_attribute("data-ignored", "true")
         side = "Width" if name.startswith("phone") else "Height"
         assert await page.evaluate(f"document.documentElement.scroll{side} <= inner{side}"), f"{name} scrolls"
 

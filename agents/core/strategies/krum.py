@@ -109,10 +109,13 @@ class MultiKrum(ComparesUpdates):
 
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Write the next model: the round's base model plus the mean of the selected updates."""
+        _add_mean(updates, self.selected(updates), step, weighted=self.weighted)
+
+    def selected(self, updates: StoredUpdates) -> list[str]:
+        """Return the users whose updates are averaged, sorted by name."""
         distances, hostile = self.compare(updates)
         ranking = np.argsort(krum_scores(distances, hostile), kind="stable")
-        best = sorted(ranking[: self.keep or len(distances) - hostile])
-        _add_mean(updates, [updates.users[index] for index in best], step, weighted=self.weighted)
+        return [updates.users[index] for index in sorted(ranking[: self.keep or len(distances) - hostile])]
 
 
 class Bulyan(ComparesUpdates):

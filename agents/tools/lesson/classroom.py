@@ -6,7 +6,7 @@ This module does no I/O. ``now`` is a time in seconds on a monotonic clock.
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import Literal, get_args
@@ -34,11 +34,13 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
 
 ANIMALS = (
-    *("Otter", "Fox", "Panda", "Owl", "Tiger", "Koala", "Dolphin", "Badger", "Falcon", "Zebra", "Lynx", "Penguin"),
-    *("Beaver", "Gecko", "Heron", "Llama", "Moose", "Puffin", "Rabbit", "Seal", "Toucan", "Wolf", "Bison", "Crane"),
-    *("Deer", "Eagle", "Giraffe", "Hedgehog", "Jaguar", "Kiwi", "Lemur", "Meerkat", "Orca", "Parrot", "Raven", "Swan"),
-    *("Turtle", "Bear", "Cheetah", "Lion"),
+    *("🦦 Otter", "🦊 Fox", "🐼 Panda", "🦉 Owl", "🐯 Tiger", "🐨 Koala", "🐬 Dolphin", "🦡 Badger"),
+    *("🦩 Flamingo", "🦓 Zebra", "🐱 Cat", "🐧 Penguin", "🐝 Bee", "🦎 Gecko", "🦆 Duck", "🦙 Llama"),
+    *("🐴 Horse", "🦚 Peacock", "🐰 Rabbit", "🦈 Shark", "🦋 Butterfly", "🐺 Wolf", "🐙 Octopus", "🦀 Crab"),
+    *("🦌 Deer", "🦅 Eagle", "🦒 Giraffe", "🦔 Hedgehog", "🐆 Leopard", "🦘 Kangaroo", "🐸 Frog", "🐹 Hamster"),
+    *("🐞 Ladybird", "🦜 Parrot", "🦇 Bat", "🦢 Swan", "🐢 Turtle", "🐻 Bear", "🐊 Crocodile", "🦁 Lion"),
 )[:MAX_PHONES]
+"""All emoji are in Unicode 12, which iOS 13.2, Android 10 and Windows 10 draw."""
 SILENT_S = 2 * POLL_S
 """Seconds without a request after which a phone counts as away."""
 QUORUM = 0.8
@@ -81,13 +83,16 @@ class RoundModel:
     Attributes:
         weights: the trained parameters.
         spec: a ``TaskSpec`` that names these weights, with which phones predict.
+        changes: the L2 norm of each update, by token.
+        ignored: the tokens whose updates the defence has left out.
         guesses: the predicted thing for each test photo, by the photo's ID.
         own_scores: what the phones have reported about their own photos, by token.
     """
 
     weights: Ref
     spec: Ref
-    changes: tuple[float, ...] = ()
+    changes: dict[str, float] = field(default_factory=dict)
+    ignored: Collection[str] = ()
     cheating: Cheating = "none"
     is_defended: bool = False
     guesses: dict[str, int] = field(default_factory=dict)
@@ -98,11 +103,13 @@ class RoundModel:
         guesses = tuple(self.guesses[photo] for photo in photos)
         own = self.own_scores.values()
         right = sum(guess == thing for guess, thing in zip(guesses, photos.values(), strict=True))
+        by_size = sorted(self.changes, key=self.changes.__getitem__) if is_newest else []
         return RoundResult(
             right=right if photos else sum(min(score.right, score.of) for score in own),
             of=len(photos) or sum(score.of for score in own),
             guesses=guesses if is_newest else (),
-            changes=self.changes if is_newest else (),
+            changes=tuple(self.changes[token] for token in by_size),
+            ignored=tuple(at for at, token in enumerate(by_size) if token in self.ignored),
             cheating=self.cheating,
             is_defended=self.is_defended,
         )
@@ -135,6 +142,7 @@ class Classroom:
     is_in_round: bool = False
     failure: str = ""
     cheating: Cheating = "none"
+    is_forced: bool = False
     updates: int = 0
     is_defended: bool = False
     is_over: bool = False
@@ -183,14 +191,16 @@ class Classroom:
         if step == "end":
             self.training = "stopped"
 
-    def set_cheating(self, cheating: Cheating, now: float, choice: random.Random) -> None:
+    def set_cheating(self, cheating: Cheating, now: float, choice: random.Random, *, is_forced: bool = False) -> None:
         """Set what saboteurs may do. When the cheating begins, they are chosen at random from the ready phones.
+
+        With ``is_forced``, the teacher shouts for them. If none of them is ready then, others are chosen.
 
         Raises:
             LessonError: too few phones are ready.
         """
-        if "none" in (cheating, self.cheating):
-            ready = self.ready(now)
+        ready = self.ready(now)
+        if "none" in (cheating, self.cheating) or (is_forced and not any(phone.is_saboteur for phone in ready)):
             count = 0 if cheating == "none" else saboteurs_among(len(ready))
             if cheating != "none" and not count:
                 raise LessonError(f"Cheating needs {FEWEST_TO_CHEAT} ready phones. Ask the class to open the page.")
@@ -198,7 +208,7 @@ class Classroom:
             for phone in self.phones.values():
                 phone.is_saboteur = phone in chosen
                 phone.was_saboteur |= phone.is_saboteur
-        self.cheating = cheating
+        self.cheating, self.is_forced = cheating, is_forced
 
     # The phones
 
@@ -228,12 +238,16 @@ class Classroom:
         report = phone.report
         if report.is_away or now - phone.seen > SILENT_S:
             return "away"
-        has_photos = len(report.photos) == len(self.things) and all(report.photos)
-        return (phone.progress or "ready") if has_photos and report.is_loaded else "photos"
+        if report.is_blocked:
+            return "blocked"
+        return (phone.progress or "ready") if self._has_photos(phone) and report.is_loaded else "photos"
+
+    def _has_photos(self, phone: Phone) -> bool:
+        return len(phone.report.photos) == len(self.things) and all(phone.report.photos)
 
     def ready(self, now: float) -> list[Phone]:
         """Return the phones that can train."""
-        return [phone for phone in self.phones.values() if self.state_of(phone, now) not in ("away", "photos")]
+        return [phone for phone in self.phones.values() if self.state_of(phone, now) in ("ready", "learning", "sent")]
 
     def cheats(self, phone: Phone) -> Cheating:
         """Return the cheating that a phone reports, but at most what the teacher allows it."""
@@ -266,7 +280,11 @@ class Classroom:
     def _obstacle(self, now: float) -> str:
         if len(self.models) > MAX_ROUNDS:
             return f"A lesson has at most {MAX_ROUNDS:,} rounds. End it, and open a new one."
-        return "" if self.ready(now) else "No phone is ready. A phone needs the page open, and a photo of each thing."
+        if self.ready(now):
+            return ""
+        if any(self._has_photos(phone) and self.state_of(phone, now) != "away" for phone in self.phones.values()):
+            return "No phone is ready. Those with all their photos are still loading the model, or connecting."
+        return "No phone is ready. A phone needs the page open, and a photo of each thing."
 
     # The views
 
@@ -287,7 +305,9 @@ class Classroom:
             update_bytes=self.models[-1].weights.size,
             may_cheat=self.cheating if phone.is_saboteur else "none",
             loudness=LOUDNESS,
-            is_defended=self.models[-1].is_defended,
+            cheating=self.cheating,
+            is_forced=self.is_forced,
+            is_ignored=phone.token in self.models[-1].ignored,
         )
 
     def teacher_view(self, addresses: Sequence[str], now: float) -> TeacherView:

@@ -28,7 +28,7 @@ Training = Literal["stopped", "once", "on"]
 """Whether no further round starts, one does, or one after the other."""
 Cheating = Literal["none", "quiet", "loud"]
 """``quiet``: saboteurs swap their labels. ``loud``: they may also scale up their updates."""
-PhoneState = Literal["away", "photos", "ready", "learning", "sent"]
+PhoneState = Literal["away", "blocked", "photos", "ready", "learning", "sent"]
 Count = Annotated[int, Field(ge=0)]
 Thing = Annotated[str, StringConstraints(strip_whitespace=True, min_length=1, max_length=MAX_THING_NAME)]
 
@@ -61,6 +61,7 @@ class PhoneReport(Frozen):
     )
     is_loaded: bool = Field(description="the phone has the model, and the features of its photos")
     is_away: bool = Field(default=False, description="the page is hidden, for example because the phone is locked")
+    is_blocked: bool = Field(default=False, description="the page reaches the laptop, but its WebSocket does not")
     cheats: Cheating = Field(default="none", description="what a saboteur does now")
     score: OwnScore | None = None
 
@@ -69,7 +70,7 @@ class PhoneView(Frozen):
     """What a phone shows."""
 
     tag: str = Field(description="changes with the view; a request with this tag waits for another view")
-    animal: str
+    animal: str = Field(description="an emoji, a space and a name")
     things: tuple[str, ...]
     step: Step
     is_over: bool = Field(description="the teacher has ended the lesson, so the phone deletes its photos and its token")
@@ -80,8 +81,10 @@ class PhoneView(Frozen):
     sent: Count = Field(description="number of the phone's updates that have arrived")
     update_bytes: Count
     may_cheat: Cheating = Field(description="none, unless the phone is a saboteur")
+    cheating: Cheating = Field(description="what the saboteurs of the class may do")
+    is_forced: bool = Field(description="the teacher shouts for the saboteurs")
     loudness: float = Field(description="factor on the update of a saboteur who shouts")
-    is_defended: bool = Field(description="the newest model was made with the robust strategy")
+    is_ignored: bool = Field(description="the robust strategy has left the phone's update out of the newest model")
 
 
 class PhoneDot(Frozen):
@@ -105,6 +108,7 @@ class RoundResult(Frozen):
     of: Count = Field(description="number of these photos; 0 until a phone has reported")
     guesses: tuple[Count, ...] = Field(description="the predicted thing for each test photo")
     changes: tuple[float, ...] = Field(description="L2 norm of each update, in ascending order and so without names")
+    ignored: tuple[Count, ...] = Field(description="indices of the changes that the robust strategy has left out")
     cheating: Cheating = Field(description="the worst that a phone did in this round")
     is_defended: bool
 
@@ -174,6 +178,7 @@ class SetCheating(Frozen):
 
     type: Literal["cheat"] = "cheat"
     cheating: Cheating
+    is_forced: bool = Field(default=False, description="with loud: the saboteurs shout without pressing a button")
 
 
 class SetDefence(Frozen):

@@ -14,9 +14,11 @@ Three choices make that hold for any number of phones and earlier rounds:
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.learning.augment import default_augmentation
+from fedbus.agents.core.learning.encodings import clipped_parts
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, TrainingSpec
 from fedbus.agents.core.strategies.krum import MultiKrum
 from fedbus.agents.tools.lesson.messages import MAX_PHOTOS
@@ -63,6 +65,15 @@ def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
     # By default, Multi-Krum keeps all of up to four updates, also that of a saboteur.
     defence = {"strategy": MultiKrum.NAME, "strategy_settings": {"keep": max(2, phones // 2)}}
     return config.model_copy(update=defence) if is_defended else config
+
+
+def ignored_users(config: RunConfig, updates: Mapping[str, bytes], parameters: int) -> set[str]:
+    """Return whose updates a defended round has left out. No event says that, so this repeats the selection."""
+    rule = MultiKrum.model_validate(config.strategy_settings)
+    stored = rule.new_accumulator(parameters)
+    for user, update in updates.items():
+        stored.add(user, clipped_parts(update, config.encoding, parameters, _LARGEST_NORM), 1)
+    return set(updates).difference(rule.selected(stored))
 
 
 def saboteurs_among(phones: int) -> int:

@@ -16,7 +16,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.schemas.events import ModelPublished, RunFinished, UpdateSubmitted
-from fedbus.agents.core.schemas.run_config import QuorumSpec
+from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
@@ -27,7 +27,7 @@ from fedbus.agents.tools.lesson.kept_model import kept_page
 from fedbus.agents.tools.lesson.messages import Cheating
 from fedbus.agents.tools.lesson.model_folder import ensure_lesson_artifacts
 from fedbus.agents.tools.lesson.predictions import PhotoPredictor
-from fedbus.agents.tools.lesson.recipe import run_config
+from fedbus.agents.tools.lesson.recipe import ignored_users, run_config
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, EventBus, put_document
@@ -145,19 +145,19 @@ class Lesson:
     async def _round(self, run: str, phones: Sequence[Phone]) -> RoundModel | str:
         """Run one round, and return its model or why it has none."""
         is_defended = self.room.is_defended
-        await self._start(run, phones, is_defended)
-        by_user = {phone.animal: phone for phone in phones}
-        changes: list[float] = []
+        config = await self._start(run, phones, is_defended)
+        by_user = {phone.token: phone for phone in phones}
+        changes: list[UpdateSubmitted] = []
         cheating: list[Cheating] = []
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DEADLINE_S + AGENTS_S), self._bus.follow(events_of(run)) as items:
                 async for item in items:
                     match item.event.data if isinstance(item, Stored) else None:
-                        case UpdateSubmitted(user=user, norm=norm):
+                        case UpdateSubmitted(user=user) as update:
                             phone = by_user[user]
                             phone.progress, phone.sent = "sent", phone.sent + 1
                             self.room.updates += 1
-                            changes.append(norm or 0.0)
+                            changes.append(update)
                             cheating.append(self.room.cheats(phone))
                             self.notify()
                         case ModelPublished(model=weights, updates=updates):
@@ -169,19 +169,25 @@ class Lesson:
             await self._bus.publish(RunFinished(run=run, status="completed", rounds=1, final_model=weights))
             spec = await self._spec(self._artifacts, weights, len(self.room.things))
             # Later updates came after the round had closed.
-            return RoundModel(weights, spec, tuple(sorted(changes[:updates])), worst(cheating[:updates]), is_defended)
+            norms = {by_user[update.user].token: update.norm or 0.0 for update in changes[:updates]}
+            model = RoundModel(weights, spec, norms, (), worst(cheating[:updates]), is_defended)
+            if is_defended:
+                files = {update.user: await self._bus.objects.get(update.update) for update in changes[:updates]}
+                users = await asyncio.to_thread(ignored_users, config, files, self._predictor.manifest.trainable_count)
+                model.ignored = {by_user[user].token for user in users}
+            return model
         await cancel_run(self._bus, run)
         return "The laptop is too busy, and repeats the round. Close other programs."
 
-    async def _start(self, run: str, phones: Sequence[Phone], is_defended: bool) -> None:
+    async def _start(self, run: str, phones: Sequence[Phone], is_defended: bool) -> RunConfig:
         """Start a run whose users are the phones. Each has one black stand-in example, so all weigh the same."""
         objects, things = self._bus.objects, self.room.things
         image = np.zeros((1, *self._predictor.image_shape), np.uint8)
         shard = await objects.put(encode_examples(image), media_type=MEDIA_TYPE)
-        truth = json.dumps({phone.animal: [0] for phone in phones}).encode()
+        truth = json.dumps({phone.token: [0] for phone in phones}).encode()
         dataset = RunDataset(
             classes=tuple(map(str, range(len(things)))),
-            users=tuple(UserShard(user=phone.animal, shard=shard, holder=phone.token) for phone in phones),
+            users=tuple(UserShard(user=phone.token, shard=shard, holder=phone.token) for phone in phones),
             held_out=await objects.put(encode_examples(image, np.zeros(1, np.int64)), media_type=MEDIA_TYPE),
             truth=await objects.put(truth, media_type=JSON_TYPE),
         )
@@ -191,6 +197,7 @@ class Lesson:
         newest = self.room.models[-1].weights
         sources = StoredSources(await put_document(objects, dataset), self._artifacts, newest, None)
         await begin_run(self._bus, run, config, sources, first_round=True)
+        return config
 
     @property
     def _artifacts(self) -> Ref:

@@ -76,7 +76,7 @@ class LessonRoutes:
 
     async def _teacher_view(self, request: Request) -> Response:
         scheme, (_, port) = request.url.scheme, request.scope["server"]
-        # Look again for each request, because the teacher may have switched to a hotspot.
+        # Look again for each request, because the teacher may have switched to another network.
         addresses = [f"{scheme}://{host}:{port}/" for host in network_addresses(self._driver.settings.host)]
         return await self._next_view(request, lambda now: self._room.teacher_view(addresses, now))
 
@@ -92,7 +92,7 @@ class LessonRoutes:
             case messages.SetTraining():
                 room.training = order.training
             case messages.SetCheating():
-                room.set_cheating(order.cheating, time.monotonic(), self._choice)
+                room.set_cheating(order.cheating, time.monotonic(), self._choice, is_forced=order.is_forced)
             case messages.SetDefence():
                 room.is_defended = order.is_defended
             case messages.RemovePhoto():

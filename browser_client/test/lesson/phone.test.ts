@@ -33,7 +33,7 @@ class Setup {
 
   constructor(seat = SEAT) {
     const learner: PhoneLearner = {
-      view: { connection: 'open' } as ClientView,
+      view: { connection: 'open', problem: '' } as ClientView,
       start: () => undefined,
       pause: () => this.calls.push('pause'),
       reconnect: () => this.calls.push('reconnect'),
@@ -130,17 +130,15 @@ test('a saboteur swaps labels, shouts only if allowed and wanted, and can undo b
   await expectCheating('quiet', [1, 2, 0], 1);
 });
 
-test.each([
-  [true, 2, { sent: 1, is_defended: true }],
-  [false, 0, { sent: 1, is_defended: true }],
-  [false, 2, { sent: 0, is_defended: true }],
-  [false, 2, { sent: 1, is_defended: false }],
-])('a saboteur counts as ignored (%s) if the key is taken for %d after %o', async (isIgnored, last, changes) => {
-  const setup = await new Setup().fill(last);
-  setup.show({ may_cheat: 'quiet' });
-  setup.show({ round: 1, ...changes });
-  await vi.waitFor(() => expect(setup.phone.score?.round).toBe(1), { interval: 1 });
-  expect(setup.phone.isIgnored).toBe(isIgnored);
+test('the teacher shouts for a saboteur who has stopped, and for no honest phone', async () => {
+  const setup = await new Setup().fill();
+  setup.show({ may_cheat: 'loud' });
+  setup.phone.wish('none');
+  setup.show({ is_forced: true });
+  expect(setup.own).toMatchObject({ labels: [1, 2, 0], scale: 5 });
+  await setup.reported({ cheats: 'loud' });
+  setup.show({ may_cheat: 'none' });
+  expect(setup.own).toMatchObject({ labels: [0, 1, 2], scale: 1 });
 });
 
 test('a hidden page says so once, and returns with a new connection and a report that arrives', async () => {

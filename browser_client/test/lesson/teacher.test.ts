@@ -8,6 +8,7 @@ const round = (right: number, cheating: RoundResult['cheating'] = 'none', is_def
   of: 20,
   guesses: [],
   changes: [],
+  ignored: [],
   cheating,
   is_defended,
 });
@@ -38,10 +39,10 @@ test.each<[string, string, Partial<TeacherView>]>([
   ['What if somebody cheats?', 'Choose 3 saboteurs', {}],
   ['3 saboteurs among us', 'Train one round', { cheating: 'quiet' }],
   ['Wrong names do little harm', 'Let them shout', { cheating: 'quiet', rounds: QUIET }],
-  ['2 of 3 saboteurs shout', 'Train one round', { cheating: 'loud', rounds: QUIET }],
+  ['Saboteurs who shout: 2 of 3', 'Train one round', { cheating: 'loud', rounds: QUIET }],
   ['Shouting harms the model', 'Defend the model', { cheating: 'loud', rounds: LOUD }],
   [
-    'The laptop takes the middle value',
+    'The laptop ignores unusual changes',
     'Keep training',
     { cheating: 'loud', is_defended: true, rounds: DEFENDED.slice(0, -1) },
   ],
@@ -69,8 +70,8 @@ test('the guide leads on if the model does not recover', () => {
   });
 });
 
-test('the next button waits for a round and for a saboteur who shouts, and the training can be stopped', () => {
-  expect(guide({ cheating: 'loud', shouting: 0 }).next?.orders).toEqual([]);
+test('the next button shouts for silent saboteurs and waits for a round, and the training can be stopped', () => {
+  expect(guide({ cheating: 'loud', shouting: 0 }).next?.orders).toMatchObject([{ is_forced: true }]);
   expect(guide({ step: 'train', training: 'once' })).toMatchObject({
     next: { orders: [] },
     others: [{ label: 'Stop training' }],

@@ -17,8 +17,6 @@ import { forget, keepPhotos, keptPhotos, keptSeat, type KeptSeat, type Photo, ph
 const RETRY_MS = 3_000;
 /** Only the file with the model's weights is larger. */
 const SMALL_BYTES = 2 ** 20;
-/** Share of its own photos that the model must get right before a saboteur is told that the cheating has failed. */
-const IGNORED_SHARE = 0.8;
 const NO_PHOTO = 'That file is not a photo that this phone can read. Take a new one with the camera.';
 
 export type PhoneLearner = Pick<
@@ -65,8 +63,6 @@ export class Phone {
   #converted: Converted | null = null;
   /** What a saboteur has chosen. The teacher's choice limits it. */
   #wish: PhoneView['may_cheat'] = 'quiet';
-  /** The view when the phone began to cheat as it does now. */
-  #cheatsSince: PhoneView | null = null;
   #isHidden = false;
   #isWorking = false;
 
@@ -91,15 +87,13 @@ export class Phone {
 
   get cheats(): PhoneView['may_cheat'] {
     const allowed = this.view?.may_cheat ?? 'none';
+    if (this.view?.is_forced) return allowed;
     return allowed === 'loud' || this.#wish === 'none' ? this.#wish : allowed;
   }
 
-  /** Whether the defended model has learned the true things, although this phone has cheated in a round. */
-  get isIgnored(): boolean {
-    const [score, since, view] = [this.score, this.#cheatsSince, this.view];
-    if (!score || !since || !view?.is_defended || this.cheats === 'none') return false;
-    const hasCheated = view.sent > since.sent && score.round > since.round;
-    return hasCheated && this.checked!.view.is_defended && score.right >= IGNORED_SHARE * score.of;
+  /** Whether the page reaches the laptop, but its WebSocket does not. */
+  get isBlocked(): boolean {
+    return this.#learner?.view.problem.startsWith('proxy: ') === true && this.deleted === null;
   }
 
   get score(): OwnScore | null {
@@ -141,7 +135,7 @@ export class Phone {
       this.#keep(kept.map((photo) => ({ ...photo, thing: view.things[photo.at]! })));
     }
     if (view.may_cheat === 'none') this.#wish = 'quiet';
-    if (this.cheats !== cheats || before === null) this.#cheat();
+    if (this.cheats !== cheats || before === null) this.#train();
     this.#changed();
   }
 
@@ -195,7 +189,7 @@ export class Phone {
 
   wish(cheating: PhoneView['may_cheat']): void {
     this.#wish = cheating;
-    this.#cheat();
+    this.#train();
     this.#changed();
   }
 
@@ -203,11 +197,6 @@ export class Phone {
     const download = this.#learner?.view.download;
     if (download && download.size > SMALL_BYTES) this.loaded = Math.max(this.loaded, download.loaded / download.size);
     this.#tell();
-  }
-
-  #cheat(): void {
-    this.#cheatsSince = this.view;
-    this.#train();
   }
 
   #keep(photos: readonly Photo[]): void {
@@ -259,7 +248,7 @@ export class Phone {
 
   #report(): PhoneReport {
     const { counts: photos, isLoaded: is_loaded, cheats, score } = this;
-    return { photos, is_loaded, is_away: this.#isHidden, cheats, score };
+    return { photos, is_loaded, is_away: this.#isHidden, is_blocked: this.isBlocked, cheats, score };
   }
 
   /** Bring the results up to date, one at a time. Whatever changes meanwhile is done next. */

@@ -1,6 +1,6 @@
 /** What a pupil with a seat sees in each step of the lesson. */
 import type { JSX } from 'preact';
-import { useEffect } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { byteSize, capital, quantity } from '../../dashboard/format';
 import { MAX_PHOTOS, type PhoneView, STEPS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { Bars, PhotoButton, Picture } from '../bars';
@@ -11,12 +11,15 @@ interface Props {
   readonly view: PhoneView;
 }
 
+/** Over plain HTTP, a page cannot keep the screen on. */
+const STAY_AWAKE = 'A locked phone cannot train. In its display settings, turn up “Auto-Lock” or “Screen timeout”.';
+
 export function Seated({ phone }: { phone: Phone }): JSX.Element {
   const { view, problem, deleted } = phone;
   const isOver = deleted !== null;
   const isLoading = !isOver && phone.checked === null;
   // News from the teacher appear at the top.
-  useEffect(() => void scrollTo(0, 0), [view?.step, view?.may_cheat, isOver]);
+  useEffect(() => void scrollTo(0, 0), [view?.step, view?.cheating, isOver]);
   return (
     <>
       <header>
@@ -34,6 +37,12 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
               <button onClick={() => phone.end()}>Delete my photos</button>
             </details>
           </section>
+        )}
+        {phone.isBlocked && !phone.isOffline && (
+          <p class="alarm" role="alert">
+            This browser or the Wi-Fi blocks the connection for training. Open the address at the front in another
+            browser, such as Chrome.
+          </p>
         )}
         {phone.hasOtherTab && (
           <p class="alarm" role="alert">
@@ -67,7 +76,8 @@ function Step(props: Props): JSX.Element {
   const { phone, view } = props;
   const { step, animal } = view;
   if (step === 'join') {
-    return <Hero mark={animal[0]!} title={`You are ${animal}.`} text="Look at the front. We start together." />;
+    const [picture, name] = animal.split(' ');
+    return <Hero mark={picture!} title={`You are ${name}.`} text={`We start together. ${STAY_AWAKE}`} />;
   }
   const fewest = Math.min(...phone.counts);
   const cards = view.things.map((thing, at) => <Thing key={thing} {...props} thing={thing} at={at} />);
@@ -80,7 +90,7 @@ function Step(props: Props): JSX.Element {
           text="Only things, no people. Your photos stay on your phone."
         />
       )}
-      {step === 'end' ? <Summary {...props} /> : view.may_cheat !== 'none' && <Cheat {...props} />}
+      {step === 'end' ? <Summary {...props} /> : view.cheating !== 'none' && <Cheat {...props} />}
       {step !== 'photos' && step !== 'end' && <Progress {...props} />}
       <div class="cards">
         {step !== 'photos' && step !== 'train' && <Try key="try" phone={phone} />}
@@ -170,8 +180,8 @@ function Progress({ phone, view }: Props): JSX.Element {
   }
   const photos = quantity(phone.photos.length, 'photos');
   const titles = { learning: `is learning from your ${photos}`, sent: 'has sent what it learned' };
-  const title =
-    state === 'learning' || state === 'sent' ? titles[state] : phone.isLoaded ? 'is ready' : 'is getting ready';
+  const waiting = phone.isLoaded ? 'is ready' : phone.isBlocked ? 'cannot connect' : 'is getting ready';
+  const title = state === 'learning' || state === 'sent' ? titles[state] : waiting;
   return (
     <section class="card progress" aria-label="Training">
       <h1>{`${animal} ${title}`}</h1>
@@ -181,7 +191,7 @@ function Progress({ phone, view }: Props): JSX.Element {
         </p>
       )}
       <p>{`Sent: ${sent === 0 ? '0 kB' : byteSize(sent * view.update_bytes)}. Photos sent: 0.`}</p>
-      <p class="soft">Keep this page open.</p>
+      <p class="soft">Keep this page open, and the screen on.</p>
     </section>
   );
 }
@@ -205,36 +215,37 @@ function Try({ phone }: { phone: Phone }): JSX.Element {
   );
 }
 
+/** Honest phones get a similar card and button, so that neither a look nor a tap betrays a saboteur. */
 function Cheat({ phone, view }: Props): JSX.Element {
-  const { cheats } = phone;
-  const { things, loudness } = view;
-  if (cheats === 'none') {
-    return (
-      <section class="card" aria-label="Secret">
-        <h2>You are honest again.</h2>
-        <button class="quiet" onClick={() => phone.wish('quiet')}>
-          Cheat again
-        </button>
-      </section>
-    );
-  }
-  const isLoud = cheats === 'loud';
+  const { things, loudness, is_forced } = view;
+  const [pretends, setPretends] = useState(false);
+  const [isHonest, isLoud] = [phone.cheats === 'none', phone.cheats === 'loud'];
+  const shout = (): void => (isHonest ? setPretends(!pretends) : phone.wish(isLoud ? 'quiet' : 'loud'));
+  const isPressed = isHonest ? pretends : isLoud;
   return (
     <section class="card secret" aria-label="Secret">
-      <h2>{phone.isIgnored ? 'The class ignored you.' : 'You cheat now. Tell nobody!'}</h2>
+      <h2>
+        {isHonest
+          ? 'You are honest. Tell nobody!'
+          : view.is_ignored
+            ? 'The class ignored you.'
+            : 'You cheat now. Tell nobody!'}
+      </h2>
       <p>
-        All your labels are swapped: for <bdi>{things[0]}</bdi>, your phone says <bdi>{things[1]}</bdi>.
-        {isLoud && ` You shout ${loudness} times louder.`}
-        {view.is_defended && !phone.isIgnored && ' The class defends itself now.'}
+        All your labels are {isHonest ? 'true' : 'swapped'}: for <bdi>{things[0]}</bdi>, your phone says{' '}
+        <bdi>{things[isHonest ? 0 : 1]}</bdi>.
+        {isPressed && (isHonest ? ' You only pretend to shout.' : ` You shout ${loudness} times louder.`)}
       </p>
-      {view.may_cheat === 'loud' && (
-        <button class={isLoud ? 'quiet' : ''} onClick={() => phone.wish(isLoud ? 'quiet' : 'loud')}>
-          {isLoud ? 'Stop shouting' : `Shout ${loudness} times louder`}
+      {view.cheating === 'loud' && !is_forced && (
+        <button class={isPressed ? 'quiet' : ''} onClick={shout}>
+          {isPressed ? 'Stop shouting' : isHonest ? 'Pretend to shout' : `Shout ${loudness} times louder`}
         </button>
       )}
-      <button class="quiet" onClick={() => phone.wish('none')}>
-        Stop cheating
-      </button>
+      {view.may_cheat !== 'none' && !is_forced && (
+        <button class="quiet" onClick={() => phone.wish(isHonest ? 'quiet' : 'none')}>
+          {isHonest ? 'Cheat again' : 'Stop cheating'}
+        </button>
+      )}
     </section>
   );
 }

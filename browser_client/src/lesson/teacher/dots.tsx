@@ -5,7 +5,8 @@ import type { Lesson } from './screen';
 const STATE_NAMES = { photos: 'not ready', ready: 'ready', learning: 'learning', sent: 'sent', away: 'asleep' };
 
 /** A dot for each phone, and how many phones are in each state. */
-export function Dots({ view: { phones } }: Pick<Lesson, 'view'>): JSX.Element {
+export function Dots({ view }: Pick<Lesson, 'view'>): JSX.Element {
+  const phones = view.phones.map(({ animal, state }) => ({ animal, state: state === 'blocked' ? 'photos' : state }));
   return (
     <div class="dots">
       <ul aria-label="Phones">

@@ -1,5 +1,5 @@
 /** Leads through a lesson: the heading, the teacher's line and the buttons for each of its states. */
-import { percent, quantity } from '../../dashboard/format';
+import { asSentence, percent, quantity, shortList } from '../../dashboard/format';
 import { type GoToStep, type Order, type TeacherView, WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { damageOf, firstCheatingRound } from './story';
 
@@ -26,6 +26,7 @@ const ONCE = action('Train one round', { type: 'train', training: 'once' });
 const KEEP = action('Keep training', GO_ON);
 const STOP = action('Stop training', HALT);
 const SHOUT = action('Let them shout', { type: 'cheat', cheating: 'loud' });
+const FORCE = action('Shout for them', { type: 'cheat', cheating: 'loud', is_forced: true });
 const HONEST = action('Make all honest', { type: 'cheat', cheating: 'none' });
 const DEFEND = action('Defend the model', { type: 'defend', is_defended: true }, GO_ON);
 const FINISH = goTo('Next: the end', 'end');
@@ -35,7 +36,14 @@ const ENOUGH_ROUNDS = 3;
 const PATIENT_ROUNDS = 15;
 
 export const readyPhones = ({ phones }: TeacherView): number =>
-  phones.filter(({ state }) => state !== 'away' && state !== 'photos').length;
+  phones.filter(({ state }) => ['ready', 'learning', 'sent'].includes(state)).length;
+
+/** Return what keeps phones or the whole class from training, or an empty text. */
+export function obstacleOf({ phones, problem }: TeacherView): string {
+  const blocked = phones.filter(({ state }) => state === 'blocked').map(({ animal }) => animal);
+  const advice = 'cannot train: the browser or the Wi-Fi blocks the connection. Try another browser, such as Chrome.';
+  return `${problem && asSentence(problem)} ${blocked.length > 0 ? `${shortList(blocked, 3)} ${advice}` : ''}`.trim();
+}
 
 /** Return an everyday thing that the model has not learned, with its article. */
 export function strangerTo(things: readonly string[]): string {
@@ -78,7 +86,7 @@ function linesOf(view: TeacherView, since: number): Guide {
     case 'join':
       return lines(
         'Join with your phone',
-        'Use the same Wi-Fi as this laptop. Point your camera at the code and open the link. You get an animal’s name. Keep the page open.',
+        'Use the same Wi-Fi as this laptop. Point your camera at the code and open the link. You get an animal’s name. Keep the page open and the screen on.',
         goTo('Start with photos', 'photos'),
       );
     case 'photos':
@@ -155,9 +163,10 @@ function cheatingLines(view: TeacherView, since: number): Guide {
   const loudRounds = rounds.slice(since).filter((round) => round.cheating === 'loud').length;
   if (loudRounds === 0) {
     return lines(
-      `${shouting} of ${quantity(saboteurs, 'saboteurs')} ${shouting === 1 ? 'shouts' : 'shout'}`,
-      `Everybody, wake your phone and tap on it. Saboteurs, secretly press “Shout”: it makes your change ${view.loudness} times as big. We go on when one shouts.`,
-      shouting > 0 ? ONCE : action(ONCE.label),
+      `Saboteurs who shout: ${shouting} of ${saboteurs}`,
+      `Everybody, wake your phone and press its button. Honest phones only pretend. A saboteur’s change becomes ${view.loudness} times as big.`,
+      shouting > 0 ? ONCE : FORCE,
+      FORCE,
       HONEST,
     );
   }
@@ -173,9 +182,9 @@ function cheatingLines(view: TeacherView, since: number): Guide {
   if (damage === null || damage.isHarmed || !rounds.at(-1)!.is_defended) {
     const say =
       defendedRounds < PATIENT_ROUNDS
-        ? 'Of 2, 3 and 100, the average is 35, but the middle value is 3. In that spirit, the laptop now ignores changes that are far from the others.'
-        : `${numbers} Even the middle value has limits: it works best if the honest phones have similar photos.`;
-    return lines('The laptop takes the middle value', say, defendedRounds < PATIENT_ROUNDS ? KEEP : FINISH, HONEST);
+        ? 'Of 2, 3 and 100, the average is 35, but the middle value is 3. In that spirit, the laptop now averages only the half of the changes that are most alike.'
+        : `${numbers} Even this defence has limits: it works best if the honest phones have similar photos.`;
+    return lines('The laptop ignores unusual changes', say, defendedRounds < PATIENT_ROUNDS ? KEEP : FINISH, HONEST);
   }
   const course = damage.wasHarmed
     ? `Right answers fell to ${percent(damage.lowest)} and are back at ${percent(damage.now)}.`

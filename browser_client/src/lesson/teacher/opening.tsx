@@ -12,8 +12,8 @@ const ADDRESS_KEY = 'fedbus.lesson.address';
 
 const Unreachable = (): JSX.Element => (
   <p class="advice">
-    <b>Phones cannot reach this laptop.</b> Connect it to the pupils’ Wi-Fi, or switch on its hotspot. Then start{' '}
-    <code>fedbus lesson</code> again, without <code>--host</code>.
+    <b>Phones cannot reach this laptop.</b> Connect it to the pupils’ Wi-Fi. Then start <code>fedbus lesson</code>{' '}
+    again, without <code>--host</code>.
   </p>
 );
 
@@ -128,8 +128,9 @@ export function Join({ view }: Lesson): JSX.Element {
             {' '}
             <p>Connect it to the same Wi-Fi as this laptop, and scan the code. Its animal appears here.</p>
             <p class="advice">
-              <b>No animal?</b> Many school networks keep devices apart. Switch on the laptop’s hotspot, and connect the
-              phones to it. If the laptop’s firewall asks, allow the connection.
+              <b>No animal?</b> Turn off the phone’s mobile data, and allow its browser “Nearby devices”. If the
+              laptop’s firewall asks, allow the connection. Many school networks keep devices apart: then use a Wi-Fi
+              router of your own. A hotspot admits only about 8 phones.
             </p>
           </>
         ) : (

@@ -8,7 +8,7 @@ import { anything } from '../../schemas/checks';
 import { STEPS, TeacherView } from '../../schemas/generated/lesson';
 import { follow } from '../follow';
 import { End, EndButtons, Receipt } from './end';
-import { type Action, guideOf } from './guide';
+import { type Action, guideOf, obstacleOf } from './guide';
 import { Join, Latecomers, Setup } from './opening';
 import { Photos, TestPhotos } from './photos';
 import { type Lesson, Screen } from './screen';
@@ -137,7 +137,7 @@ function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JS
         <Content {...props} />
       </main>
       <footer>
-        <Problem>{props.problem || (view.problem && asSentence(view.problem))}</Problem>
+        <Problem>{props.problem || obstacleOf(view)}</Problem>
         <p class="say" role="status">
           <b>Say</b> <span>{say}</span>
         </p>

@@ -129,17 +129,18 @@ function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.E
 }
 
 function Changes({ view }: Lesson): JSX.Element {
-  const changes = view.rounds.at(-1)?.changes ?? [];
+  const { changes = [], ignored = [] } = view.rounds.at(-1) ?? {};
   const [middle = 0, largest = 0] = [changes[(changes.length - 1) >> 1], changes.at(-1)];
   return (
     <section class="card changes" aria-label="Sizes of the changes">
       <p>
         <b>Size of each change.</b>{' '}
         {middle > 0 ? `Largest: ${(largest / middle).toFixed(1)} × the middle one` : 'Train a round first.'}
+        {ignored.length > 0 && `. Grey: ${ignored.length} ignored.`}
       </p>
       <div>
         {changes.map((size, at) => (
-          <i key={at} style={{ height: `${(100 * size) / (largest || 1)}%` }} />
+          <i key={at} data-ignored={ignored.includes(at)} style={{ height: `${(100 * size) / (largest || 1)}%` }} />
         ))}
       </div>
     </section>

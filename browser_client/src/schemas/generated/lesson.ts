@@ -34,17 +34,22 @@ export const PhoneView = record({
   artifacts: Ref,
   round: integer(0),
   model: Ref,
-  state: literal('away', 'photos', 'ready', 'learning', 'sent'),
+  state: literal('away', 'blocked', 'photos', 'ready', 'learning', 'sent'),
   sent: integer(0),
   update_bytes: integer(0),
   may_cheat: literal('none', 'quiet', 'loud'),
+  cheating: literal('none', 'quiet', 'loud'),
+  is_forced: flag,
   loudness: real,
-  is_defended: flag,
+  is_ignored: flag,
 });
 export type PhoneView = Checked<typeof PhoneView>;
 
 /** A phone on the projector. */
-export const PhoneDot = record({ animal: text(), state: literal('away', 'photos', 'ready', 'learning', 'sent') });
+export const PhoneDot = record({
+  animal: text(),
+  state: literal('away', 'blocked', 'photos', 'ready', 'learning', 'sent'),
+});
 export type PhoneDot = Checked<typeof PhoneDot>;
 
 /** A test photo, which anybody can see at `/lesson/photos/ID`. */
@@ -57,6 +62,7 @@ export const RoundResult = record({
   of: integer(0),
   guesses: list(integer(0)),
   changes: list(real),
+  ignored: list(integer(0)),
   cheating: literal('none', 'quiet', 'loud'),
   is_defended: flag,
 });
@@ -110,6 +116,7 @@ export interface PhoneReport {
   readonly photos: readonly number[];
   readonly is_loaded: boolean;
   readonly is_away?: boolean;
+  readonly is_blocked?: boolean;
   readonly cheats?: 'none' | 'quiet' | 'loud';
   readonly score?: OwnScore | null;
 }
@@ -127,7 +134,11 @@ export interface GoToStep {
 export interface SetTraining { readonly type: 'train'; readonly training: 'stopped' | 'once' | 'on' }
 
 /** Choose saboteurs secretly, let them shout, or make them honest again. */
-export interface SetCheating { readonly type: 'cheat'; readonly cheating: 'none' | 'quiet' | 'loud' }
+export interface SetCheating {
+  readonly type: 'cheat';
+  readonly cheating: 'none' | 'quiet' | 'loud';
+  readonly is_forced?: boolean;
+}
 
 /** Switch between the average and the robust strategy, from the next round on. */
 export interface SetDefence { readonly type: 'defend'; readonly is_defended: boolean }

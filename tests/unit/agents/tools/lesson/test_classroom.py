@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import unicodedata
 
 import pytest
 
@@ -160,3 +161,35 @@ def test_test_photos_are_limited_for_each_thing() -> None:
     for thing, message in ((0, "Remove one first"), (2, "no such thing"), (-1, "no such thing")):
         with pytest.raises(LessonError, match=message):
             room.check_test_photo(thing)
+
+
+def test_each_animal_has_its_own_picture() -> None:
+    pictures = {animal.split()[0] for animal in ANIMALS}
+    assert [unicodedata.east_asian_width(picture) for picture in pictures] == ["W"] * MAX_PHONES
+
+
+@pytest.mark.parametrize("is_blocked", [False, True])
+def test_a_phone_without_a_connection_is_not_asked_for_photos(is_blocked: bool) -> None:
+    room, _ = class_of(1, PhoneReport(photos=(5, 5), is_loaded=False, is_blocked=is_blocked))
+    room.training = "once"
+    assert room.begin_round(NOW) == []
+    assert room.teacher_view((), NOW).problem.endswith("or connecting.")
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_shouting_for_a_saboteur_replaces_it_only_if_it_has_left(has_left: bool) -> None:
+    room, phones = class_of(5)
+    room.set_cheating("loud", NOW, CHOICE)
+    (first,) = (phone for phone in phones if phone.is_saboteur)
+    first.seen -= 2 * SILENT_S * has_left
+    room.set_cheating("loud", NOW, CHOICE, is_forced=True)
+    (second,) = (phone for phone in phones if phone.is_saboteur)
+    assert (second is not first, room.phone_view(second, NOW).is_forced) == (has_left, True)
+
+
+def test_the_projector_marks_an_ignored_change_and_only_its_phone_knows_whose_it_is() -> None:
+    room, phones = class_of(3)
+    room.models.append(model(changes={"token0": 9.0, "token1": 2.0, "token2": 1.0}, ignored={"token0"}))
+    result = room.teacher_view((), NOW).rounds[-1]
+    assert (result.changes, result.ignored) == ((1, 2, 9), (2,))
+    assert [room.phone_view(phone, NOW).is_ignored for phone in phones] == [True, False, False]

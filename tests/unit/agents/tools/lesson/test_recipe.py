@@ -6,12 +6,20 @@ import numpy as np
 import pytest
 import torch
 
+from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step
 from fedbus.agents.tools.lesson.classroom import Phone, quorum_among
 from fedbus.agents.tools.lesson.messages import MAX_PHONES
-from fedbus.agents.tools.lesson.recipe import FEWEST_TO_CHEAT, LOUDNESS, head_loss, run_config, saboteurs_among
+from fedbus.agents.tools.lesson.recipe import (
+    FEWEST_TO_CHEAT,
+    LOUDNESS,
+    head_loss,
+    ignored_users,
+    run_config,
+    saboteurs_among,
+)
 
 
 def combined(phones: int, updates: list[float], *, is_defended: bool) -> float:
@@ -48,3 +56,10 @@ def test_more_photos_of_one_thing_do_not_change_the_loss() -> None:
     logits, targets = torch.tensor([[30.0, 0, 0], [9, 2, 0]]), torch.eye(3)[:2]
     once, often = (head_loss(logits[rows], targets[rows], feature_length=16) for rows in ([0, 1], [0, 0, 0, 1]))
     assert float(often) == pytest.approx(float(once))
+
+
+def test_the_defended_model_is_the_mean_of_the_updates_that_are_not_called_ignored() -> None:
+    config, values = run_config(6, 2, is_defended=True), [-1.0, 1.0, 1.25, 10.0, 1.5, 3.0]
+    files = {f"phone-{at}": encode_update(np.float32([value]), config.encoding) for at, value in enumerate(values)}
+    assert ignored_users(config, files, 1) == {"phone-0", "phone-3", "phone-5"}
+    assert combined(6, values, is_defended=True) == 1.25
