@@ -45,6 +45,7 @@ from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_results import BINS, MOST_LISTED_USERS, UserSummary
+from fedbus.agents.core.views.visitors import MOST_POOLS, POOLED_EXAMPLES
 from fedbus.agents.gateway.client_paths import ClientInfo
 from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.runtime.run_control.data_summary import SMALL_MODEL, DataSummary
@@ -186,6 +187,8 @@ MODULES = {
     "results": Module(
         "Results by class, by user and of sweeps.",
         constants={
+            "POOLED_EXAMPLES": ("Examples of visitors that fill a pool of rounds.", POOLED_EXAMPLES),
+            "MOST_POOLS": ("The number of pools from which they grow instead.", MOST_POOLS),
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
             "UNEVEN_RATIO": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN_RATIO),
             "MOST_LISTED_USERS": ("Most users that a summary lists.", MOST_LISTED_USERS),

@@ -12,7 +12,7 @@ from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
-from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table
+from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table, visitor_lines
 from fedbus.agents.tools.analysis.report.text import best_in_words, model_headings, model_rows
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
@@ -64,6 +64,8 @@ class Report(report.RunReport):
         caption = f"{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all{best}"
         if self.privacy is not None:
             caption = f"{caption}; {self.privacy.line}. {' '.join(self.privacy.notes)}"
+        if lines := [f"{label}: {line}" for label, line in visitor_lines(self.visitors).items()]:
+            return as_html(pooled_table(self)._replace(caption="; ".join([caption, *lines])))
         if self.real_users:
             return as_html(pooled_table(self)._replace(caption=caption)) + as_html(real_users_table(self))
         headings = ("model", *model_headings(self), "seconds")

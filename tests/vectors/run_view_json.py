@@ -18,6 +18,7 @@ from fedbus.agents.core.views.best import best_json
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, TaskState, TaskView
 from fedbus.agents.core.views.run import ClientView, LabelsView, RunView
+from fedbus.agents.tools.analysis.report.build import visitors_report
 
 Json = dict[str, Any]
 
@@ -53,6 +54,7 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
         "latest": [{"round": number, "user": user} for number, user in view.latest],
         "rounds": [round_json(round_, tasks=tasks) for _, round_ in sorted(view.rounds.items())],
         **_privacy(view),
+        **({"visitors": report.model_dump()} if (report := visitors_report(view)) else {}),
     }
 
 

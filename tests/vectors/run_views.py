@@ -44,6 +44,7 @@ from tests.vectors.view_case import (
     rejection,
     update,
 )
+from tests.vectors.visitor_views import KINDS, with_visitors
 
 
 def whole_run() -> dict[str, Any]:
@@ -530,4 +531,5 @@ def view_cases() -> list[dict[str, Any]]:
         *cases,
         *(storm(seed, 100).json(f"a storm, {seed}") for seed in range(4)),
         at_sites().json("a run at sites"),
+        *(with_visitors(kind).json(f"a run with visitors: {kind}") for kind in KINDS),
     ]

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.learning.task_types import TaskTraits, traits_of
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 
 
@@ -25,6 +26,7 @@ class RunContents(TaskTraits):
         budget: rounds spend a privacy budget, and report noisy means over their users.
         helpers: the names of the helpers that must answer in each round.
         backdoor: evaluations measure the backdoor of an attack.
+        visitors: rounds have places, which wait for visitors as long as it takes.
     """
 
     labels: bool = True
@@ -34,6 +36,16 @@ class RunContents(TaskTraits):
     budget: bool = False
     helpers: tuple[str, ...] = ()
     backdoor: bool = False
+    visitors: bool = False
+
+    @property
+    def evaluations(self) -> bool:
+        """Whether an evaluation follows each model."""
+        return self.held_out or not self.visitors
+
+    def survives(self, code: str | None) -> bool:
+        """Return whether the run goes on after a round has failed with this code."""
+        return self.visitors and code in SURVIVED_FAILURES
 
     @property
     def user_counts(self) -> bool:
@@ -55,11 +67,12 @@ def contents_of(started: RunStarted) -> RunContents:
     config, protection = started.config, started.config.protection
     return RunContents(
         **vars(traits_of(config.kind)),
-        labels=not config.real_users,
-        held_out=not config.real_users,
-        predictions=not config.real_users and (started.simulated is None or started.simulated.has_predictions),
+        labels=not config.has_real_users,
+        held_out=config.has_held_out,
+        predictions=not config.has_real_users and (started.simulated is None or started.simulated.has_predictions),
         user_figures=protection is None,
         budget=protection is not None,
         helpers=protection.helpers if protection else (),
         backdoor=config.attack is not None and config.attack.kind == "backdoor",
+        visitors=config.visitors is not None,
     )

@@ -31,7 +31,7 @@ def time_left(view: RunView, now: datetime) -> TimeLeft:
     """
     # A round can be requested while the one before it is open, so the newest planned one counts.
     newest_first = [round_ for _, round_ in sorted(view.rounds.items(), reverse=True) if round_.planned_at is not None]
-    if view.finished is not None or not newest_first:
+    if view.finished is not None or view.has.visitors or not newest_first:
         return TimeLeft(None, None)
     newest = newest_first[0]
     usual = next((each.seconds - each.paused_s for each in newest_first if each.seconds is not None), None)

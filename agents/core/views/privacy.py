@@ -28,6 +28,8 @@ NOTES = {
     "weak": f"With a planned ε above {LARGEST_USEFUL_EPSILON:g} at δ = {DEFAULT_DELTA:.5f}, the noise is too weak for "
     "a formal promise.",
     "epsilon": "ε limits what the sums reveal about a user, compared with empty updates. Smaller is more private.",
+    "visitor_epsilon": "ε limits what the sums reveal about a visitor's examples, compared with any other examples. "
+    "It holds for one browser, which counts its own rounds.",
     "own_epsilon": "ε does not hold against the operator.",
     "no_model": "Helpers have answered for round {round}, which has no model. ε so far leaves that round out.",
     "fork": "ε counts only this run. What the earlier run has revealed adds to it.",
@@ -88,9 +90,10 @@ def model_privacy_in_words(started: RunStarted) -> str:
         return "The run had simulated noise, which protects nothing."
     if (terms := terms_of(started.config)).epsilon is None:
         return "The run had masked updates, but no noise. The model has no differential privacy."
+    other = "any other examples in its browser" if started.config.visitors else "updates of zeros"
     return (
         f"The run had masked updates with noise. For each user, its rounds have at most ε = {terms.epsilon:g} at "
-        f"δ = {terms.delta:g}, compared with updates of zeros. That covers neither the model that it started from nor "
+        f"δ = {terms.delta:g}, compared with {other}. That covers neither the model that it started from nor "
         "the held-out examples."
     )
 
@@ -115,9 +118,11 @@ def _notes(view: RunView, terms: Terms) -> Iterator[str]:
     if terms.is_weak:
         yield NOTES["weak"]
     elif is_live:
-        yield NOTES["epsilon" if outside else "own_epsilon"]
+        yield NOTES["own_epsilon" if not outside else "visitor_epsilon" if view.visitors else "epsilon"]
+    # The ε of a later model includes a dropped round.
+    last = max(view.cost.totals)
     for round_ in view.rounds.values() if view.finished else ():
-        if round_.summed_at and round_.published_at is None:
+        if round_.summed_at and round_.number > last:
             yield NOTES["no_model"].format(round=round_.number)
     if view.started.forked_from is not None:
         yield NOTES["fork"]

@@ -41,6 +41,7 @@ from fedbus.agents.core.views.cost import RunCost
 from fedbus.agents.core.views.real_user import RealUserView
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.status import RunPhase
+from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
@@ -122,6 +123,7 @@ class RunView(RunPhase):
     cost: RunCost = field(default_factory=RunCost)
     by_class: dict[int, ClassResults] = field(default_factory=dict)
     real_users: dict[str, RealUserView] = field(default_factory=dict)
+    visitors: VisitorsView | None = None
     _router: RoundRouter | None = field(default=None, repr=False)
     _hostile: frozenset[str] = frozenset()
 
@@ -178,8 +180,12 @@ class RunView(RunPhase):
 
     @property
     def newest_evaluation(self) -> ModelEvaluated | None:
-        """The evaluation of the last evaluated round. The base model counts as round 0."""
-        return next(reversed(self.evaluations.values()), None)
+        """The evaluation of the last evaluated round that ``is_kept``. The base model counts as round 0."""
+        return next((data for data in reversed(self.evaluations.values()) if self.is_kept(data.round)), None)
+
+    def is_kept(self, number: int) -> bool:
+        """Return whether a round is no later than the shared model, which an operator can set back."""
+        return self.visitors is None or number <= self.visitors.shared_round
 
     @property
     def scored(self) -> dict[int, ScoredRound]:
@@ -223,7 +229,7 @@ class RunView(RunPhase):
         Clients measure a model before they train it, so its accuracy is known once the next round has closed. The last
         model of a run has none, and neither has any model of a protected run.
         """
-        if not self.has.classes:
+        if not (self.has.classes and self.has.user_predictions):
             return {}
         rounds = ((number - 1, round_.base_agreement) for number, round_ in sorted(self.rounds.items()))
         return {number: agreement for number, agreement in rounds if agreement is not None}
@@ -238,8 +244,11 @@ class RunView(RunPhase):
             self.last_at = stored.time
         self._follow(stored)
         self.cost.fold(data, stored.time)
+        if self.visitors:
+            self.visitors.fold(data)
         match data:
             case RunStarted():
+                self.visitors = VisitorsView(data) if self.has.visitors else None
                 self.started = data
                 self._router = RoundRouter(data.config)
                 self._hostile = frozenset(data.attackers)

@@ -139,6 +139,8 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
         raise NoUserResultsError("the events do not include the run's start")
     if not (has := contents_of(started)).classes:
         raise NoUserResultsError("the model estimates a quantity, and the accuracy for each user needs classes")
+    if has.visitors:
+        raise NoUserResultsError("visitors keep their examples; fedbus report shows their pooled scores")
     hostile = labels.keys() & set(started.attackers)
     honest = {user: labels[user] for user in sorted(labels) if user not in hostile}
     if not (has.labels and honest):

@@ -20,6 +20,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import criterion_text
+from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
@@ -135,6 +136,8 @@ class RunModels:
     models: Mapping[int, Ref]
     scores: Mapping[int, ScoredRound]
     expired: Collection[int] = ()
+    shared: int | None = None
+    """The round whose model visitors get. It counts as the newest."""
 
     @property
     def best(self) -> ScoredRound | None:
@@ -155,7 +158,8 @@ class RunModels:
                     hint=f"choose one of its rounds: {listed(self.models)}",
                 )
             return best.round
-        number = max(self.models) if choice is None else choice
+        newest = max(self.models) if self.shared is None else self.shared
+        number = newest if choice is None else choice
         if number not in self.models:
             lacks = "no longer keeps the" if number in self.expired else "has no"
             raise ModelUnknownError(f"{self.run} {lacks} model of round {number}", hint=f"it has {listed(self.models)}")
@@ -181,7 +185,9 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     """Return the models that a run has so far. Its base model is round 0."""
     models, scores = {0: started.base_model}, dict[int, ScoredRound]()
     events = await events_so_far(bus, started.run, RoundPlanned, ModelPublished, ModelEvaluated, EvaluationFailed)
+    visitors = VisitorsView(started)
     for item in events:
+        visitors.fold(item.event.data)
         if isinstance(data := item.event.data, ModelPublished):
             models.setdefault(data.round, data.model)
         elif isinstance(data, ModelEvaluated):
@@ -190,7 +196,8 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
                     scores[scored.round] = scored
     gone = expired_in([started, *(item.event.data for item in events)])
     kept = {number: model for number, model in models.items() if model.sha256 not in gone}
-    return RunModels(started.run, kept, scores, models.keys() - kept.keys())
+    shared = visitors.shared_round if started.config.visitors else None
+    return RunModels(started.run, kept, scores, models.keys() - kept.keys(), shared)
 
 
 def listed(models: Collection[int]) -> str:

@@ -102,6 +102,7 @@ class RunModel:
         result: score of this model on the report half, if the run has a stop rule.
         labeller: name of the model that labelled the users' examples, if one did.
         scored_by: the real users who measured ``score``.
+        has_visitors: whether anybody could train the run.
     """
 
     run: str
@@ -120,6 +121,7 @@ class RunModel:
     result: Score | None = None
     labeller: str = ""
     scored_by: tuple[str, ...] = ()
+    has_visitors: bool = False
 
     @property
     def main_format(self) -> ExportFormat:
@@ -182,6 +184,7 @@ async def fetched_model(
             privacy=model_privacy_in_words(started),
             labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
             scored_by=scored.users if scored else (),
+            has_visitors=started.config.visitors is not None,
         )
 
 
@@ -314,6 +317,9 @@ def write_model(
         f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."
     )
+    if model.has_visitors and model.round:
+        about += " Anonymous visitors trained it on their own examples, which nobody has checked."
+        about += " It has no score on held-out examples." * (model.score is None)
     about = f"{about}\n\n{markdown_text(score_in_words(model))}".rstrip()
     about = f"{about}\n\n{model.privacy}".rstrip()
     if isinstance(model.manifest, CodeManifest):

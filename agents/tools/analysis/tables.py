@@ -30,10 +30,21 @@ _BUDGET_COLUMNS = {
 }
 """The columns of runs with a privacy budget, each with its field in ``RoundPrivacy``."""
 _NOISY = ("noisy_accuracy", "noisy_loss")
+_NEW = ("new_examples", "corrections")
 _NEEDED_BY = {
-    "user_figures": ("images", "mismatched_images", "trained_images", "predict_s", "train_s", "own_accuracy_before"),
+    "user_figures": (
+        "images",
+        "mismatched_images",
+        "trained_images",
+        "predict_s",
+        "train_s",
+        "own_accuracy_before",
+        *_NEW,
+    ),
     "labels": ("images", "mismatched_images", "trained_images", "predict_s", "own_accuracy_before", *_NOISY),
-    "classes": ("own_accuracy_before", "noisy_accuracy"),
+    "classes": ("own_accuracy_before", "noisy_accuracy", "corrections"),
+    "visitors": (*_NEW, "went_back_to"),
+    "evaluations": (*ModelFigures.model_fields, "evaluation_seconds"),
     "budget": tuple(_BUDGET_COLUMNS),
 }
 """For fields of ``RunContents``, the columns that a run lacks without them. Measures declare what they need."""
@@ -47,6 +58,7 @@ _ROUND_COLUMNS: dict[str, type] = {
     **{key: float for key, measure in MEASURES.items() if not measure.is_criterion},
     **dict.fromkeys(("own_accuracy_before", *_BUDGET_COLUMNS, *ModelFigures.model_fields), float),
     **dict.fromkeys(("megabytes_up", "megabytes_down"), float),
+    **dict.fromkeys((*_NEW, "went_back_to"), int),
 }
 """The columns of ``rounds``. ``RoundReport`` describes most of them. A name that is repeated keeps its first place.
 
@@ -127,7 +139,7 @@ def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
 
     def values(row: RoundReport) -> dict[str, Any]:
         spent = {name: getattr(row.privacy, field, None) for name, field in _BUDGET_COLUMNS.items()}
-        if not view.has.predictions:
+        if not (view.has.predictions or view.has.visitors):
             spent["noisy_accuracy"] = None
         spent |= {each.key: each.of(row) for each in own} | {"scored_by": " ".join(row.scored_by)}
         return vars(row) | spent | {"own_accuracy_before": view.rounds[row.round].base_agreement if row.round else None}
@@ -245,6 +257,8 @@ def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:
     """Return those of the columns that this run has."""
     lacking = {name for need, names in _NEEDED_BY.items() if not getattr(view.has, need) for name in names}
     lacking |= {key for key, measure in MEASURES.items() if measure.needs and not getattr(view.has, measure.needs)}
+    if view.has.visitors and view.has.budget and view.has.classes:
+        lacking.remove("noisy_accuracy")
     if not view.criterion.class_name:
         lacking.add("of_class")
     return {name: kind for name, kind in columns.items() if name not in lacking}

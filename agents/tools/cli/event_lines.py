@@ -32,7 +32,7 @@ from fedbus.agents.core.schemas.measures import ACCURACY, LOSS
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, choice_note, is_clearly_worse
+from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, choice_note, is_clearly_worse, name_of
 from fedbus.agents.core.views.metric import criterion_text, further_criterion, leading_measure
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
@@ -56,7 +56,10 @@ def log_line(stored: Stored, view: RunView) -> str | None:
     """Return the log line of an event that was just applied to ``view``, or ``None`` if a log leaves it out."""
     match stored.event.data:
         case RunStarted() as data:
-            users, rounds = number_of(data.users, "users"), number_of(data.config.rounds, "rounds")
+            users = (
+                f"{number_of(data.users, 'places')} for visitors" if view.visitors else number_of(data.users, "users")
+            )
+            rounds = "no last round" if data.config.is_endless else number_of(data.config.rounds, "rounds")
             users = f"at {first_of(list(view.real_users), SHOWN_USERS)}" if view.real_users else users
             attack = f"; {text}" if (text := attack_text(data)) else ""
             return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{attack}{_privacy_clause(view)}"
@@ -84,7 +87,15 @@ def log_line(stored: Stored, view: RunView) -> str | None:
                 f"round {data.round} closed at its deadline: {data.accepted} updates accepted, {data.missing} missing"
             )
         case RoundFailed() as data:
-            return f"round {data.round} failed: {data.reason}{f' [{data.code}]' if data.code else ''}"
+            verb = "was dropped" if view.has.survives(data.code) else "failed"
+            return f"round {data.round} {verb}: {data.reason}{f' [{data.code}]' if data.code else ''}"
+        case RoundPlanned() as data if view.visitors and data.round in view.visitors.went_back:
+            return f"round {data.round} goes back to {name_of(view.visitors.shared_round)}"
+        case ModelPublished() as data if view.visitors:
+            new, wrong = view.visitors.examples[data.round], view.visitors.corrections[data.round]
+            counts = f", who report {number_of(new, 'new examples')}"
+            counts += f" and {number_of(wrong, 'corrections')}" * view.has.classes
+            return f"round {data.round}: new model of {number_of(data.updates, 'visitors')}{counts * bool(new)}"
         case ModelPublished() as data:
             return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data:
@@ -149,11 +160,11 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RoundStarted() as data:
             return f"round {data.round} started"
-        case RoundPlanned() as data:
+        case RoundPlanned() as data if not view.visitors:
             earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
             return f"round {data.round} planned: {number_of(data.users, 'tasks')}{earlier}"
-        case UpdateSubmitted() as data if data.user in view.real_users:
-            return f"round {data.round}: update of {data.user}"
+        case UpdateSubmitted() as data if not view.has.labels:
+            return f"round {data.round}: update of {data.client if view.visitors else data.user}"
         case UpdateSubmitted() as data:
             trained = f"{data.metrics.trained_images} {noun_of(view)} trained" if view.has.user_figures else "masked"
             return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
@@ -298,6 +309,10 @@ def waiting_line(view: RunView) -> str:
     match round_.phase:
         case "asked":
             return f"waiting for the plan of round {round_.number}"
+        case "open" if view.visitors and round_.counted < round_.users:
+            return (
+                f"round {round_.number}: waiting for visitors: {round_.counted} of {number_of(round_.users, 'places')}"
+            )
         case "open" if not (round_.counted or view.real_users):
             return _first_tasks_line(view, round_)
         case "open" if (missing := round_.quorum - round_.counted) > 0:
@@ -306,13 +321,13 @@ def waiting_line(view: RunView) -> str:
             return f"round {round_.number} has reached its quorum and is closing"
         case "closed":
             return f"waiting for the model of round {round_.number}"
-        case "failed":
+        case "failed" if not (round_.rules.failed and view.has.survives(round_.rules.failed.code)):
             return f"round {round_.number} failed; waiting for the run to end"
         case _ if round_.number < view.rounds_planned and not (
             round_.phase == "published" and view.started.config.has_stop_rule
         ):
             return f"waiting for round {round_.number + 1}"
-        case "published":
+        case "published" if view.has.evaluations:
             return f"waiting for the evaluation of round {round_.number}"
         case _:
             return "waiting for its end"

@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
 from fedbus.agents.runtime.run_control.run_lookup import BEST
@@ -58,7 +59,9 @@ async def export(
         opened_run(run, command="model") as source,
         fetched_model(source.bus, source.started, choice, artifacts=(*bases, *all_pretrained())) as model,
     ):
-        if choice is None and model.round == 0:
+        if choice is None and model.has_visitors:
+            errors.print(f"{run}: exporting {name_of(model.round)}, which pages get", soft_wrap=True)
+        if choice is None and model.round == 0 and not model.has_visitors:
             errors.print(f"{run} has not produced a model yet; exporting its base model", soft_wrap=True)
         elif choice is None and model.warning:
             errors.print(model.warning, soft_wrap=True)

@@ -217,7 +217,7 @@ def timing_in_words(view: RunView) -> str:
         # The seed also decides which updates come first.
         return ""
     early = sum(round_.rules.closed is not None and round_.rules.closed.missing > 0 for round_ in view.rounds.values())
-    if not early or view.real_users:
+    if not (early and view.has.labels):
         return ""
     is_asynchronous = view.started is not None and view.started.config.asynchronous is not None
     return (

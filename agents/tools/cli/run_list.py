@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.measures import ACCURACY, MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.schemas.setting_list import file_names, flat
-from fedbus.agents.core.views.best import REPORT_HALF
+from fedbus.agents.core.views.best import REPORT_HALF, name_of
 from fedbus.agents.core.views.metric import (
     criterion_text,
     epsilon_text,
@@ -93,6 +93,10 @@ class ListedRun(RunSummary):
         """The ε so far as text for a list of runs. It is empty for a plain run, and before the first model."""
         return epsilon_text(self.epsilon) if self.has.budget and self.models else ""
 
+    def of_rounds(self, count: int) -> str:
+        """Return a text such as "3/10", or only the count if the run has no last round."""
+        return str(count) if self.started.config.is_endless else f"{count}/{self.rounds}"
+
 
 def run_list(
     open_only: Annotated[bool, typer.Option("--open", help="List only unfinished runs.")] = False,
@@ -111,7 +115,7 @@ def run_list(
         columns.append("best")
     table = plain_table(columns, sides=f"<<<>>{'>' * has_epsilon}<", padding=(0, 1, 0, 0))
     for summary in summaries:
-        rounds = f"{summary.models}/{summary.started.config.rounds}"
+        rounds = summary.of_rounds(summary.models)
         best = best_model_text(summary) if summary.models else ""
         cells = (summary.started.run, short_date(summary.time, is_wide), summary.status, rounds, summary.quality)
         table.add_row(*(*cells, *[summary.spent] * has_epsilon, best)[: len(columns)])
@@ -168,6 +172,8 @@ def run_show(
     }
     if config.real_users:
         rows = _real_rows(summary, rows)
+    elif config.visitors:
+        rows = asyncio.run(_visitor_rows(summary, rows))
     table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
     table.add_column(style="dim")
     table.add_column(overflow="fold")
@@ -188,6 +194,27 @@ def _real_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
         rows["training"] = f"the sites' own code, {config.encoding}"
         rows["scores"] = measures_text(summary.score) if summary.score else "none"
     return {name: value for name, value in rows.items() if name not in unused}
+
+
+async def _visitor_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Return the rows of a run with visitors, without the settings that it does not use."""
+    # Import them here, because they take long and other runs do not need them.
+    from fedbus.agents.core.views.run import RunView
+    from fedbus.agents.tools.analysis.report.build import visitors_report
+    from fedbus.agents.tools.analysis.report.real_text import visitor_lines
+
+    config = summary.started.config
+    async with connected("cli") as bus:
+        view = RunView.of(await events_so_far(bus, summary.started.run))
+    rows["models"] = str(summary.models) if config.is_endless else rows["models"]
+    rows["users"] = (
+        f"{number_of(config.users, 'places')} in a round, each for up to {examples_per_user(summary.started)}"
+    )
+    rows["quorum"] = f"{config.quorum.fraction:.0%}, without a deadline"
+    if summary.score:
+        rows[view.has.metric.name] += f" on held-out examples, with {name_of(summary.evaluated)}"
+    unused = {"labels", "partition", "visitors.places", *[view.has.metric.name] * (not view.has.held_out)}
+    return {name: value for name, value in rows.items() if name not in unused} | visitor_lines(visitors_report(view))
 
 
 async def _users_row(started: RunStarted) -> str:
@@ -303,7 +330,7 @@ def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
         case ModelPublished():
             summary.models += 1
             summary.epsilon = data.privacy.epsilon if data.privacy else None
-        case RoundFailed():
+        case RoundFailed() if not summary.has.survives(data.code):
             summary.code = summary.code or data.code
 
 

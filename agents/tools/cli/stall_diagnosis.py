@@ -20,7 +20,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.rounds.plan import learning_rate_of, quorum_of
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.events import Heartbeat, Progress, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import Heartbeat, HelperJoined, Progress, RoundPlanned, RunFinished, RunStarted
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -37,6 +37,7 @@ from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import stored_events
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import GATEWAY, SITE
@@ -98,7 +99,7 @@ def awaited(view: RunView) -> tuple[str, ...]:
             return ("gateway", "aggregator")
         case "closed":
             return ("aggregator",)
-        case "published":
+        case "published" if view.has.evaluations:
             return ("dispatcher", "evaluator")
         case _:
             return ("dispatcher",)
@@ -275,7 +276,7 @@ class StallDiagnosis:
                 for site in await self._missing_sites()
             ]
             return [*sites, *self.heartbeats.delays(self.view.run), *helpers]
-        if helpers or self.view.real_users:
+        if helpers or not self.view.has.labels:
             return [*helpers, *await self._absent_users()]
         # Clients may be connected to the gateway of an edge site. ``heartbeats.clients`` does not count them.
         if "gateway" in roles and not self.present(SITE) and self.heartbeats.clients() == 0:
@@ -327,6 +328,8 @@ class StallDiagnosis:
         if view.real_users:
             has_joined = not any(user.problem for user in view.real_users.values()) and not view.absent_helpers
             return has_joined or view.finished is not None
+        if view.visitors:
+            return view.finished is not None or any(round_.tasks for round_ in view.rounds.values())
         if not view.rounds:
             return bool(view.labelled) or self.present("labeller") > 0
         if "gateway" not in awaited(view):
@@ -416,7 +419,12 @@ class _StalledRuns:
         return self._shown_delays
 
     async def _missing(self, run: str) -> list[str]:
-        view = RunView.of(await events_so_far(self._bus, run))
+        view = RunView.of(await events_so_far(self._bus, run, RunStarted, HelperJoined))
+        # A run with visitors is quiet most of the time, and can have very many rounds. The newest one suffices.
+        plan = await self._bus.newest(events_of_type(RoundPlanned.TYPE, run)) if view.visitors else None
+        view = view if plan else RunView(run)
+        async for stored in stored_events(self._bus, events_of(run), after=plan.sequence - 1 if plan else 0):
+            view.fold(stored)
         if not awaited(view):
             # The run is finished, or its operator has not started the first round.
             return []

@@ -254,7 +254,7 @@ def bus_json(view: BusView, now: datetime) -> dict[str, Any]:
                 "status": run.status,
                 "started": run.time.isoformat(),
                 "round": run.rounds_started,
-                "rounds": run.started.config.rounds,
+                "rounds": None if run.started.config.is_endless else run.started.config.rounds,
                 "models": run.models,
                 "accuracy": run.accuracy,
                 **({"epsilon": run.epsilon} if run.has.budget else {}),
@@ -317,7 +317,7 @@ class BusPicture:
             (
                 run.started.run,
                 run.status,
-                f"{run.rounds_started}/{run.started.config.rounds}",
+                run.of_rounds(run.rounds_started),
                 run.quality,
                 *[run.spent] * has_epsilon,
                 clock(seconds_between(run.time, self.now) or 0),
@@ -341,6 +341,8 @@ class BusPicture:
             for client in clients or ()
         ]
         none_connected = "no client; start one with: fedbus client --native 1"
+        if {run.has.visitors for run in self.view.open_runs()} == {True}:
+            none_connected = "no visitor is connected"
         notes = _unless(rows, "clients unknown: the gateway does not answer" if clients is None else none_connected)
         return _listing(("clients", "tasks", "GFLOP/s", "engine"), "<>><", rows, notes)
 

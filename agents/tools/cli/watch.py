@@ -179,10 +179,14 @@ class RunDisplay:
         """Redraw a live display until cancelled. Without one, print the progress whenever no line came for a while."""
         if self._live is not None:
             await keep_drawing(self._live, self.picture)
+        said_at = 0.0
         while True:
             await asyncio.sleep(LOG_CHECK_S)
             now = time.monotonic()
-            if now - self._printed_at >= longest_silence(now - self._news_at):
+            # A run can wait for visitors for months, so its log says that once.
+            is_said = self.view.has.visitors and said_at > self._news_at
+            if not is_said and now - self._printed_at >= longest_silence(now - self._news_at):
+                said_at = now
                 self._print(datetime.now(UTC), progress_line(self.view, datetime.now(UTC)))
 
     def picture(self, height: int) -> RunPicture:

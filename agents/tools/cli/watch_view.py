@@ -21,7 +21,16 @@ from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report import build_report
-from fedbus.agents.tools.analysis.report.real_text import absences, pooled_table, real_users_table
+from fedbus.agents.tools.analysis.report.build import round_report, visitors_report
+from fedbus.agents.tools.analysis.report.real_text import (
+    MAX_ROUNDS,
+    absences,
+    pooled_table,
+    real_users_table,
+    visitor_lines,
+    visitor_rounds,
+)
+from fedbus.agents.tools.analysis.text_tables import TextTable
 from fedbus.agents.tools.cli.console import one_line
 from fedbus.agents.tools.cli.event_lines import (
     attack_text,
@@ -103,8 +112,8 @@ class RunPicture:
         if view.finished is None:
             yield one_line((waits, "dim"), wraps=bool(view.real_users))
         elif view.finished.reason:
-            failures = (round_.rules.failed for round_ in view.rounds.values())
-            codes = "".join(f" [{failed.code}]" for failed in failures if failed and failed.code)
+            failures = (round_.rules.failed.code for round_ in view.rounds.values() if round_.rules.failed)
+            codes = "".join(f" [{code}]" for code in failures if code and not view.has.survives(code))
             # A run is complete if it has stopped early, or spent its privacy budget.
             style = "" if view.status == "completed" else "red"
             yield one_line((f"{view.finished.reason}{codes}", style), wraps=True)
@@ -116,21 +125,24 @@ class RunPicture:
             yield one_line(
                 (" ".join(privacy.notes if self.height >= FULL_HEIGHT else privacy.notes[:1]), "dim"), wraps=True
             )
-        if newest is not None and newest.phase == "open" and view.finished is None:
+        if newest is not None and newest.phase == "open" and view.finished is None and not view.visitors:
             yield self._progress(newest, width, plain=plain)
-        if view.started is not None and view.finished is None:
+        if view.started is not None and view.finished is None and not view.visitors:
             yield from _users(view, newest, width - LABEL_WIDTH, plain=plain, drawn=self.height >= FULL_HEIGHT)
         if speed := self._pace():
             yield _row("total" if view.finished else "speed", speed)
         scores = list(_scores(view, max(1, min(SPARK_WIDTH, width - 40)), plain=plain))
         yield from scores if self.height >= FULL_HEIGHT else scores[:1]
+        yield from (_row(*line) for line in visitor_lines(visitors_report(view)).items())
 
     def _headline(self) -> RenderableType:
         view, status = self.view, self.view.status
         took = seconds_between(view.started_at, view.last_at if view.finished else self.now) or 0
         done = sum(round_.published_at is not None for round_ in view.rounds.values())
         left = None if view.real_users and self.missing else time_left(view, self.now).run
-        so_far = f", {done} of {number_of(view.rounds_planned, 'rounds')}{'' if view.finished else ' done'}"
+        is_endless = view.started and view.started.config.is_endless
+        rounds = number_of(done, "rounds") if is_endless else f"{done} of {number_of(view.rounds_planned, 'rounds')}"
+        so_far = f", {rounds}{'' if view.finished else ' done'}"
         return one_line(
             (view.run, "bold"),
             ": ",
@@ -154,7 +166,7 @@ class RunPicture:
         """Return the speed of the newest round with updates, or the totals of a finished run."""
         view, things = self.view, f"{noun_of(self.view)} trained"
         with_updates = [round_ for round_ in view.rounds.values() if round_.submitted]
-        if not with_updates:
+        if not with_updates or view.visitors:
             return ""
         if view.finished is not None:
             updates = number_of(sum(round_.submitted for round_ in with_updates), "updates")
@@ -210,7 +222,7 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
             yield _row("own", f"{metric.named(own[newest])} on own {noun_of(view)} with {model}")
     if view.base is None:
         return
-    scores = [scored.score for scored in comparable_rounds(view.scored.values())]
+    scores = [scored.score for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round)]
     first, last, metric = scores[0], scores[-1], scores[-1].metric
     values = [value for score in scores if (value := metric.of(score)) is not None]
     if not values:
@@ -254,6 +266,9 @@ def _rounds(view: RunView) -> Listing:
 
     ``BEST_MARK`` marks the best model. A criterion other than the accuracy takes the place of the loss.
     """
+    if view.visitors:
+        latest = [round_report(view, round_) for round_ in list(view.rounds.values())[-MAX_ROUNDS:]]
+        return _last_rows(visitor_rounds(latest, view.has.metric, view.users))
     base, best, own = view.base, view.best, view.own_accuracy
     metric, first = view.has.metric, MetricColumns(task_type_of(view), view.has.user_figures)
     count = "ε" if view.has.budget else "trained"
@@ -294,13 +309,14 @@ def _rounds(view: RunView) -> Listing:
 def _real_tables(view: RunView) -> tuple[Listing, Listing]:
     """Return the tables of the newest rounds and of the real users, as a report has them."""
     report = build_report(view, None)
-    pooled, each = pooled_table(report), real_users_table(report)
-    heading, *rounds = columns([pooled.headings, *pooled.rows], ">" * len(pooled.headings))
+    each = real_users_table(report)
     users = [*columns([each.headings, *each.rows], "<>>>>>"), *absences(report)]
-    return (
-        Listing(1 + len(rounds) if rounds else 0, lambda height: _table([heading, *rounds[1 - height :]]), least=2),
-        Listing(len(users), lambda height: _table(users[:height]), least=2),
-    )
+    return _last_rows(pooled_table(report)), Listing(len(users), lambda height: _table(users[:height]), least=2)
+
+
+def _last_rows(table: TextTable) -> Listing:
+    heading, *rows = columns([table.headings, *table.rows], ">" * len(table.headings))
+    return Listing(1 + len(rows) if rows else 0, lambda height: _table([heading, *rows[1 - height :]]), least=2)
 
 
 def _round_cells(round_: RoundView, scores: Sequence[str]) -> tuple[str, ...]:
@@ -331,7 +347,7 @@ def _work(view: RunView) -> Listing:
             for progress in active[: height - 1]
         ]
         heading = f"{number_of(len(active), 'clients')} working"
-        sides, headings = "<<<>>>" if view.has.user_figures else "<<<", (heading, "user", "", "seen", "trained", "loss")
+        sides, headings = "<<<>>>" if view.has.user_counts else "<<<", (heading, "user", "", "seen", "trained", "loss")
         return _table(columns([row[: len(sides)] for row in (headings, *rows)], sides))
 
     return Listing(1 + len(active) if active else 0, draw, least=2)

@@ -179,7 +179,7 @@ def comparable(runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
 
 def size_of(config: RunConfig) -> tuple[int, int, int]:
     """Return the numbers of users, of examples of each, and of rounds. The examples are 0 for real users."""
-    return config.users, 0 if config.real_users else config.images_per_user, config.rounds
+    return config.users, 0 if config.has_real_users else config.images_per_user, config.rounds
 
 
 def read_scores(path: Path) -> RunScores:
@@ -215,6 +215,8 @@ def read_scores(path: Path) -> RunScores:
     if not {RunStarted, ModelEvaluated, RunFinished} <= {type(stored.event.data) for stored in events}:
         is_real = (started := first_start(events)) and started.config.real_users
         hint = "fedbus report shows why" if is_real else "simulate the run again"
+        if started and started.config.visitors:
+            hint = "fedbus report draws the curves of a run with visitors"
         raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint=hint)
     scores = replace(scores_of(events, details), recording=path)
     if measured := _read_users(path):

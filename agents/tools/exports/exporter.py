@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Literal, Protocol, get_args
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.setting_list import flat
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import find_run
@@ -89,9 +89,9 @@ def exporter(target: str, run: str, folder: Path) -> Exporter:
 
 def settled(view: RunView) -> list[RoundReport]:
     """Return the rounds before the first one whose metrics can still change. Round 0 is the base model."""
-    final = []
+    final, last = [], "evaluated" if view.has.evaluations else "published"
     for row in round_rows(view):
-        if row.round and view.finished is None and view.rounds[row.round].phase not in ("evaluated", "failed"):
+        if row.round and view.finished is None and view.rounds[row.round].phase not in (last, "failed"):
             break
         final.append(row)
     return final
@@ -151,6 +151,8 @@ def settings(view: RunView) -> dict[str, Setting]:
         sources["training.encoding"] = started.config.encoding
     if view.real_users:
         sources |= {"sites": " ".join(view.real_users), "images_per_user": None, "labelling": None}
+    if view.has.visitors:
+        sources |= dict.fromkeys(("labelling", *["rounds"] * started.config.is_endless))
     values = flat(started.config.model_dump(mode="json") | sources)
     return {
         name: value
@@ -179,8 +181,8 @@ async def export_run(bus: Bus, run: str, exporter: Exporter) -> RunView:
                         # Without the details, the round lacks only its results by class.
                         with contextlib.suppress(ObjectMissingError):
                             await note_details(bus, view, item.event.data)
-                    # The first call waits for ``CaughtUp``, which follows the existing events.
-                    if not has_begun:
+                    # The first call waits for ``CaughtUp``, which follows the existing events. No task ends a round.
+                    if not has_begun or isinstance(item.event.data, TaskAssigned | UpdateSubmitted):
                         continue
                 if not has_begun:
                     await _retry_while_unreachable(exporter.begin, view)

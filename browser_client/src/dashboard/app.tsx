@@ -81,6 +81,7 @@ function Tab({ to, children }: { to: Route; children: string }): JSX.Element {
 }
 
 function View({ route }: { route: Route }): JSX.Element {
+  const { visitedRun, tab, runList, link } = useModel();
   switch (route.view) {
     case 'runs':
       return <RunsPage />;
@@ -91,9 +92,12 @@ function View({ route }: { route: Route }): JSX.Element {
     case 'new':
       return <NewRunPage key={route.like + route.data} like={route.like} data={route.data} />;
     case 'train':
-      return <TrainPage />;
+      if (runList === null && ['connecting', 'open'].includes(link.state))
+        return <Notice title="Take part">Loading …</Notice>;
+      // A tab that trains other runs keeps its button to pause.
+      return visitedRun === null || tab?.participation?.view.running ? <TrainPage /> : <OwnView isVisit />;
     case 'own':
-      return <OwnView />;
+      return <OwnView isVisit={visitedRun !== null && (route.first ?? visitedRun) === visitedRun} />;
     case 'unknown':
       return (
         <Notice title="Nothing found">
@@ -105,9 +109,9 @@ function View({ route }: { route: Route }): JSX.Element {
   }
 }
 
-function OwnView(): JSX.Element {
+function OwnView({ isVisit }: { isVisit: boolean }): JSX.Element {
   const { tab } = useModel();
-  const { value, problem } = useLoaded(tab && 'own', async () => ({ Page: await tab!.loadOwnPage() }));
+  const { value, problem } = useLoaded(tab && String(isVisit), async () => ({ Page: await tab!.loadOwnPage(isVisit) }));
   if (value !== null) return <value.Page />;
   return (
     <Notice title="Your own examples">

@@ -4,6 +4,7 @@
  */
 import { createContext } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
+import { keptRounds } from '../runs/best';
 import { type ClassResults, parseDetails } from '../runs/details';
 import type { RunStart } from '../runs/settings_table';
 import { optional, parseJson } from '../schemas/checks';
@@ -55,6 +56,8 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T | null>, 
 
 /** Load the results by class of a round, or of the latest evaluation. Until then, the previous ones are returned. */
 export function useDetails(run: OpenRun, round: number | null = null): Loadable<ClassResults> {
+  const { view } = run.playback;
+  round ??= view.visitors && (keptRounds(view).at(-1)?.round ?? null);
   const ref = run.playback.latestData('fedbus.model.evaluated', round)?.details;
   return useLoaded(
     ref?.sha256 ?? null,

@@ -1,10 +1,10 @@
 /** Format numbers, times and sizes for the dashboard, and describe the states of users and runs. */
 import { absentHelpers } from '../runs/privacy';
 import { awaitedUsers } from '../runs/real_users';
-import { awaitedHelpers, type RoundView, type TaskView } from '../runs/round_view';
+import { awaitedHelpers, countedUpdates, type RoundView, type TaskView } from '../runs/round_view';
 import { roundsDone, roundsNeeded, type RunClient, type RunView } from '../runs/run_view';
 import { expectedExamples, type RunStart } from '../runs/settings_table';
-import { EXCUSED } from '../schemas/generated/events';
+import { EXCUSED, NO_LAST_ROUND } from '../schemas/generated/events';
 
 /** Shown in place of an unknown value. */
 export const NONE = '–';
@@ -83,7 +83,11 @@ export function megabytes(bytes: number): string {
 
 /** Format the completed rounds: "3 / 10". A run that needed fewer than planned has only their number. */
 export const roundsText = (view: RunView): string =>
-  `${roundsDone(view)}${roundsNeeded(view) < view.rounds_planned ? '' : ` / ${view.rounds_planned}`}`;
+  `${roundsDone(view)}${roundsNeeded(view) < view.rounds_planned || view.rounds_planned === NO_LAST_ROUND ? '' : ` / ${view.rounds_planned}`}`;
+
+/** Name who does a task, in the middle of a sentence. */
+export const workerOf = (has: RunView['has']): string =>
+  has.labels ? 'a client' : has.visitors ? 'a visitor' : 'the site';
 
 /** Name a round in the middle of a sentence. Round 0 is the base model. */
 export const roundName = (round: number): string => (round === 0 ? 'the base model' : `round ${round}`);
@@ -104,6 +108,7 @@ export const changeText = (before: number, after: number, examples: number | nul
 export const USER_STATES = [
   'waiting',
   'labelled',
+  'free',
   'assigned',
   'predicting',
   'training',
@@ -112,12 +117,15 @@ export const USER_STATES = [
   'rejected',
   'stale',
   'excused',
+  'dropped',
 ] as const;
 export type UserState = (typeof USER_STATES)[number];
 
 export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
   waiting: 'waiting for labels',
   labelled: 'has labels, no task yet',
+  free: 'no visitor has sent an update for this place',
+  dropped: 'the round ended without a model',
   assigned: 'has a task, and no update yet',
   predicting: "a client predicts labels for the user's examples",
   training: "a client trains on the user's examples",
@@ -148,7 +156,8 @@ export function userCells(view: RunView, round: RoundView | null, start: RunStar
     const progress = task.state === 'working' ? working.get(task.user) : undefined;
     const share = progress === undefined ? 0 : Math.min(1, progress.trained_images / Math.max(1, expected(progress)));
     // After the run has ended, no client works on its tasks.
-    const state = task.state === 'working' && view.finished_at !== null ? 'assigned' : stateOf(task, progress?.phase);
+    const state =
+      task.state === 'working' && view.finished_at !== null ? 'assigned' : stateOf(task, round!, progress?.phase);
     cells.push({ user: task.user, state, share, client: task.client, isHostile: view.attackers.has(task.user) });
   }
   // Once a round has tasks, leave out the users that it did not select. Their cells would seem to wait for a task.
@@ -177,7 +186,9 @@ export function currentTask(view: RunView, { client, progress }: RunClient): str
   return `${task.user}: ${ACTIVITIES.get(progress.phase) ?? progress.phase}`;
 }
 
-export function stateOf({ state, code }: TaskView, phase: string | undefined = undefined): UserState {
+export function stateOf({ state, code }: TaskView, round?: RoundView, phase?: string): UserState {
+  if (round?.has.visitors && (state === 'assigned' || (state === 'working' && round.ended))) return 'free';
+  if (round?.isDropped && (state === 'submitted' || state === 'accepted')) return 'dropped';
   if (code === EXCUSED) return 'excused';
   if (state === 'working') return phase === 'predict' ? 'predicting' : 'training';
   return state === 'submitted' ? 'uploaded' : state;
@@ -207,6 +218,9 @@ export function statusText(view: RunView, round: RoundView | null): string {
   }
   if (round === null) return view.status === 'waiting' ? 'round 1 has not been started' : 'planning round 1';
   if (round.planned_at === null) return `planning round ${round.round}`;
+  if (view.has.visitors && round.ended_at === null)
+    return `waiting for visitors: ${countedUpdates(round)} of ${quantity(round.users, 'places')}`;
+  if (view.has.visitors && (round.failed || round.model !== null)) return `round ${round.round} has ended`;
   const awaited = shortList(awaitedUsers(view, round.model === null ? 'update' : 'scores'), 3);
   if (awaited !== '') return `round ${round.round} waits for ${round.model === null ? '' : 'the scores of '}${awaited}`;
   if (round.ended_at === null)

@@ -1,6 +1,6 @@
 /** The state of the dashboard: the current view, the list of runs and the opened runs. Components render it. */
 import type { FunctionComponent } from 'preact';
-import { type ClientLine, GatewayApi, GatewayError, type Me, REFUSAL_CODES } from '../gateway/api';
+import { type ClientLine, GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
 import { feedsInTurn, RunFeed } from '../gateway/feed';
 import { openObjectCache } from '../objects/cache';
 import { ObjectStore } from '../objects/store';
@@ -63,8 +63,8 @@ export interface LazyTab {
   readonly isolated: boolean;
   readonly demands: Demands;
   load(): Promise<Participation>;
-  /** Load the view for own examples. Reports need no such code, since they cannot train. */
-  loadOwnPage(): Promise<FunctionComponent>;
+  /** Load the view for own examples, or that for visitors. Reports need no such code, since they cannot train. */
+  loadOwnPage(isVisit: boolean): Promise<FunctionComponent>;
   /** Load the card that explains what leaves the device. */
   loadConsent(): Promise<FunctionComponent>;
 }
@@ -187,9 +187,17 @@ export class Model {
     return [...this.opened].filter(([, run]) => !isMissing(run)).map(([name]) => name);
   }
 
-  /** The listed runs except those at sites. A tab can neither train such a run nor start one like it. */
+  /** The listed runs whose examples are on the server. A tab can train their users, or start a run like them. */
   get runsForTabs(): readonly RunLine[] {
-    return (this.runList ?? []).filter(({ is_at_sites }) => !is_at_sites);
+    return (this.runList ?? []).filter((line) => !line.is_at_sites && !line.has_visitors);
+  }
+
+  /** The run with visitors that this tab can join: that of its token, or else the only open run. */
+  get visitedRun(): string | null {
+    const [run, other] = this.me?.run ? [this.me.run] : openRuns(this.runList ?? []);
+    return !other && this.hasRole('train') && this.runList?.find((line) => line.run === run)?.has_visitors
+      ? run!
+      : null;
   }
 
   /** Open files as recordings. If there is only one, show its run. */
@@ -263,7 +271,7 @@ export class Model {
       }
       const showsClients = view === 'run' || (view === 'runs' && this.runList?.length === 0);
       if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
-      const showsSites = view === 'runs' || shown?.playback.view.has.labels === false;
+      const showsSites = view === 'runs' || (shown?.playback.view.real_users.size ?? 0) > 0;
       // The states are an addition, and a proxy may not pass their path.
       if (showsSites && this.me.run === null) this.sites = await api.sites().catch(() => []);
     } catch (error) {

@@ -36,10 +36,12 @@ class Tab implements LazyTab {
     return this.#loading;
   }
 
-  async loadOwnPage(): Promise<FunctionComponent> {
-    const loading = import('./pages/own');
+  loadOwnPage(isVisit: boolean): Promise<FunctionComponent> {
+    const loading = isVisit
+      ? import('./pages/visit').then((it) => it.VisitPage)
+      : import('./pages/own').then((it) => it.OwnPage);
     loading.catch(reloadIfReplaced);
-    return (await loading).OwnPage;
+    return loading;
   }
 
   async loadConsent(): Promise<FunctionComponent> {

@@ -18,6 +18,10 @@ export function scoredRounds(view: RunView): ScoredRound[] {
     .sort((a, b) => a.round - b.round);
 }
 
+/** Return those up to the shared model, which the operator of a run with visitors can set back. */
+export const keptRounds = (view: RunView): ScoredRound[] =>
+  scoredRounds(view).filter(({ round }) => round <= (view.visitors?.shared_round ?? round));
+
 /** Return true if the models of two rounds were measured on the examples of the same users. */
 export const areComparable = ({ pooled }: RunView, a: number, b: number): boolean =>
   pooled.get(a)?.join() === pooled.get(b)?.join();

@@ -29,6 +29,8 @@ export const BEFORE_START = {
   helpers: [] as readonly string[],
   /** Evaluations measure the backdoor of an attack. */
   backdoor: false,
+  /** Rounds have places, which wait for visitors as long as it takes. */
+  visitors: false,
 };
 export type RunContents = Readonly<typeof BEFORE_START>;
 
@@ -38,9 +40,13 @@ export const contentsOf = ({ config, simulated }: DataOf<'fedbus.run.started'>):
   ...traitsOf(config.kind),
   predictions: simulated?.has_predictions ?? true,
   ...(config.sites.length > 0 && { labels: false, held_out: false, predictions: false }),
+  ...(config.visitors && { labels: false, held_out: config.visitors.has_held_out, predictions: false, visitors: true }),
   ...(config.protection && { user_figures: false, budget: true, helpers: config.protection.helpers }),
   backdoor: config.attack?.kind === 'backdoor',
 });
+
+/** Return true if an evaluation follows each model. */
+export const hasEvaluations = (has: RunContents): boolean => has.held_out || !has.visitors;
 
 /** Return true if the server learns what the model predicts for each user's examples. */
 export const hasUserPredictions = (has: RunContents): boolean => has.predictions && has.user_figures;

@@ -20,7 +20,7 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   const planned = [...view.rounds.values()].filter(({ planned_at }) => planned_at !== null);
   const rounds = planned.sort((a, b) => b.round - a.round);
   const [newest] = rounds;
-  if (view.finished_at !== null || newest === undefined) return { round: null, run: null };
+  if (view.finished_at !== null || view.has.visitors || newest === undefined) return { round: null, run: null };
   const finished = rounds.find((round) => roundSeconds(round) !== null);
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
   const inRound = roundLeft(newest, now, clients);

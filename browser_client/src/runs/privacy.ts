@@ -78,10 +78,13 @@ export function privacyNotes(view: RunView): readonly string[] {
   if (isLive && view.has.labels) notes.push(NOTES.dataset);
   if (terms === null) return notes;
   if (terms.epsilon === null) return [...notes, NOTES.no_noise];
-  if (epsilonOf(terms, 1) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
-  else if (isLive) notes.push(outside.length === 0 ? NOTES.own_epsilon : NOTES.epsilon);
-  for (const { round, summed_at, model } of view.finished_at === null ? [] : view.rounds.values()) {
-    if (summed_at.size > 0 && model === null) notes.push(NOTES.no_model.replace('{round}', String(round)));
+  if (epsilonOf(terms, view.visitors ? 2 : 1) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
+  else if (isLive)
+    notes.push(outside.length === 0 ? NOTES.own_epsilon : view.visitors ? NOTES.visitor_epsilon : NOTES.epsilon);
+  // The ε of a later model includes a dropped round.
+  const last = [...view.cost.rounds.keys()].at(-1) ?? 0;
+  for (const { round, summed_at } of view.finished_at === null ? [] : view.rounds.values()) {
+    if (summed_at.size > 0 && round > last) notes.push(NOTES.no_model.replace('{round}', String(round)));
   }
   return isFork ? [...notes, NOTES.fork] : notes;
 }

@@ -10,6 +10,7 @@ import {
   type RoundPrivacy,
   type Score,
   SHORTEST_PAUSE_S,
+  SURVIVED_FAILURES,
 } from '../schemas/generated/events';
 import { BEFORE_START, hasUserPredictions, type RunContents } from './contents';
 import type { DataOf, RoundEvent } from './entry';
@@ -82,6 +83,8 @@ export interface RoundView {
   /** Why the round closed or failed. Empty until then. */
   ended: string;
   failed: boolean;
+  /** Whether the run goes on although this round has failed. */
+  isDropped: boolean;
   /** Number of users without an update when the round closed. */
   missing: number | null;
   model: string | null;
@@ -143,6 +146,7 @@ export function newRoundView(
     agreeing_images: 0,
     ended: '',
     failed: false,
+    isDropped: false,
     missing: null,
     model: null,
     score: null,
@@ -240,6 +244,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       // After a round has closed, it fails only with a code: its strategy or a helper failed, or an object was lost.
       if (view.failed || view.model !== null || (view.ended_at !== null && !event.data.code)) break;
       Object.assign(view, { failed: true, ended: event.data.reason, ended_at: time });
+      view.isDropped = view.has.visitors && SURVIVED_FAILURES.some((code) => code === event.data.code);
       break;
     case 'fedbus.model.published':
       if (view.failed || view.model !== null) break;

@@ -12,6 +12,7 @@ import { beginPrivacy, joinHelper, type Protection } from './privacy';
 import type { RealUser } from './real_users';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { RoundRouter } from './router';
+import { VisitorsView } from './visitors';
 
 export interface RunClient {
   readonly client: string;
@@ -65,6 +66,7 @@ export interface RunView {
   router: RoundRouter | null;
   /** Null in a plain run. */
   protection: Protection | null;
+  visitors: VisitorsView | null;
 }
 
 export function newRunView(run: string): RunView {
@@ -95,6 +97,7 @@ export function newRunView(run: string): RunView {
     cost: new RunCost(),
     router: null,
     protection: null,
+    visitors: null,
   };
 }
 
@@ -128,7 +131,11 @@ export const roundsDone = ({ rounds }: RunView): number =>
 
 /** Return the number of rounds that the run needs. A stop rule or a spent privacy budget completes it early. */
 export const roundsNeeded = (view: RunView): number =>
-  (view.has_stop_rule || view.has.budget) && view.status === 'completed' ? roundsDone(view) : view.rounds_planned;
+  (view.has_stop_rule || view.has.budget) && view.status === 'completed'
+    ? view.visitors
+      ? (currentRound(view)?.round ?? 0)
+      : roundsDone(view)
+    : view.rounds_planned;
 
 /**
  * Apply one event and return true if it changed the view. These events are ignored: any before `run.started`, events of
@@ -140,6 +147,7 @@ export function foldEvent(view: RunView, event: KnownEvent, sequence: number, ti
   view.sequence = sequence;
   if (view.finished_at === null) view.last_at = time;
   view.cost.fold(event, time);
+  view.visitors?.fold(event);
   apply(view, event, sequence, time);
   if (view.finished_at === null) view.status = openStatus(view);
   return true;
@@ -164,6 +172,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       view.attackers = new Set(attackers);
       if (config.asynchronous) view.router = new RoundRouter(config.rounds, config.asynchronous.max_staleness);
       view.has = contentsOf(event.data);
+      if (view.has.visitors) view.visitors = new VisitorsView(event.data, view.has);
       for (const user of config.sites) view.real_users.set(user, { user, joined: null, evaluations: new Map() });
       beginPrivacy(view, event.data);
       break;

@@ -1,6 +1,6 @@
 /** Flatten a run's settings into a table, and compare the settings of several runs. */
 import { DEFAULT_CLIP_NORM, LABELLERS_OF, SETTING_HELP, SETTING_KEYS } from '../schemas/generated/settings';
-import type { Progress, Simulated } from '../schemas/generated/events';
+import { NO_LAST_ROUND, type Progress, type Simulated } from '../schemas/generated/events';
 import type { Ref } from '../schemas/generated/protocol';
 
 /** Settings as text, by dotted name. */
@@ -50,6 +50,7 @@ export interface RunStart {
 /** The settings without an effect in a run at sites, and those that their own code ignores. */
 const NOT_AT_SITES = /^(images_per_user|partition|labelling\..*|quorum\.(grace_s|extensions))$/;
 const NOT_IN_CODE = /^training\.(epochs|select|batch_size|augmentation.*)$/;
+const NOT_WITH_VISITORS = /^(users|fraction|data|partition|labelling\..*|quorum\.(deadline_s|extensions))$/;
 
 /** Digits of a SHA-256 that are shown: enough to distinguish two objects. */
 const DIGEST_DIGITS = 12;
@@ -78,9 +79,11 @@ export function settingsOf(start: RunStart | null): Flat {
     all.set('training.encoding', 'masked').set('over_norm', 'clip').set('equal_weights', 'true');
     if (all.get('max_update_norm') === 'none') all.set('max_update_norm', String(DEFAULT_CLIP_NORM));
   }
+  if (all.get('rounds') === String(NO_LAST_ROUND)) all.set('rounds', 'no last round');
   const labeller = all.get('labelling.provider');
   const isUsed = (name: string): boolean =>
     !(all.has('sites') && NOT_AT_SITES.test(name)) &&
+    !(all.has('visitors.places') && NOT_WITH_VISITORS.test(name)) &&
     !(all.has('code_digest') && NOT_IN_CODE.test(name)) &&
     (labeller === undefined || (labellersOf.get(name)?.includes(labeller) ?? true));
   // A config without a task type is for images, the only examples that are augmented.

@@ -119,7 +119,12 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
   const isSlow = usual !== null && seconds > usual;
   const stage = longestStage(round, isSlow ? others : []);
   if (stage !== null) {
-    const activity = stage === 'training' && !round.has.predictions ? stage : ACTIVITIES[stage];
+    const activity =
+      stage === 'waiting' && round.has.visitors
+        ? 'waiting for visitors'
+        : stage === 'training' && !round.has.predictions
+          ? stage
+          : ACTIVITIES[stage];
     sentences.push(`Most of the ${isSlow ? 'extra time' : 'time'} was spent ${activity}.`);
   }
   if (round.extended_at.length > 0) {

@@ -40,6 +40,7 @@ const roundJson = (round: RoundView): object => ({
     'sequences',
     'excluded',
     'failed',
+    'isDropped',
     'leavesLate',
     'halves',
     'hostile',
@@ -75,6 +76,15 @@ export function runJson(view: RunView): object {
         notes: privacyNotes(view),
       },
     }),
+    visitors: view.visitors
+      ? {
+          count: view.visitors.totals.size,
+          new_examples: view.visitors.counts()[0]?.[1] ?? null,
+          corrections: view.visitors.counts()[1]?.[1] ?? null,
+          pools: view.visitors.pools,
+          shared_round: view.visitors.shared_round,
+        }
+      : undefined,
     kind: view.started_at === null ? null : view.kind,
     base: scoreJson(view.base),
     best_round: best?.round ?? null,

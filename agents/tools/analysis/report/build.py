@@ -25,6 +25,7 @@ from fedbus.agents.core.views.real_user import RealUserView
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, UserSummary, summary_of
+from fedbus.agents.core.views.visitors import Pool
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -55,6 +56,16 @@ class RealUserReport(Frozen):
     problem: str = Field(description="why it does not take part")
     why_no_scores: str = Field(description="why its newest answer has no scores")
     excused: dict[int, str] = Field(description="why a round went on without it, by round")
+
+
+class VisitorsReport(Frozen):
+    """What the visitors of a run have reported. Nobody can check it."""
+
+    count: int = Field(description="browsers that have sent an update")
+    new_examples: int | None = Field(description="null in a protected run")
+    corrections: int | None = Field(description="new examples that the model got wrong; also null for a quantity")
+    pools: list[Pool] = Field(description="scores on examples that the model had not seen")
+    shared_round: int = Field(description="the round whose model pages get; 0 is the base model")
 
 
 class ClientCounts(Frozen):
@@ -102,10 +113,13 @@ class RoundReport(_Figures, _Numbered):
     code: str | None = optional(None, "error code of the failure, if it has one (see docs/errors.md)")
     privacy: RoundPrivacy | None = optional(None, "only in protected runs, once the round has its model")
     scored_by: tuple[str, ...] = optional((), "the real users whose scores are pooled")
+    new_examples: int | None = optional(None, "examples that visitors report for the first time")
+    corrections: int | None = optional(None, "those of them that the model got wrong")
+    went_back_to: int | None = optional(None, "the earlier round from whose model this round starts")
 
 
 class FinalModel(_Figures):
-    """The newest model of the run, or the base model if no round has a model."""
+    """The newest model of the run, or the base model if no round has a model. With visitors, the one that they get."""
 
     model_sha256: str
     is_independent: bool = optional(
@@ -226,6 +240,9 @@ class RunReport(Frozen):
     privacy: Privacy | None = optional(None, "only in protected runs")
     real_users: tuple[RealUserReport, ...] = optional((), "the users who keep their examples, such as sites")
     base_scored_by: tuple[str, ...] = optional((), "those whose scores of the base model are pooled")
+    visitors: VisitorsReport | None = optional(
+        None, "only in runs with visitors, whose users are the places of a round"
+    )
 
     @property
     def metric(self) -> Measure:
@@ -261,7 +278,7 @@ class RunReport(Frozen):
     @property
     def compared(self) -> bool:
         """Whether a round's model was evaluated and can be compared with the base model."""
-        return any(round_report.measures() for round_report in self.rounds)
+        return any(row.measures() for row in self.rounds)
 
 
 class NoSuchRunError(FedbusError):
@@ -315,7 +332,7 @@ def build_report(
         clients=counts,
         base=view.base and _with_means(view, 0, view.base),
         base_own_accuracy=own.get(0),
-        rounds=tuple(_round_report(view, round_view, own.get(round_view.number)) for round_view in rounds),
+        rounds=tuple(round_report(view, round_view, own.get(round_view.number)) for round_view in rounds),
         final=_final(view, rounds),
         best_by=str(view.criterion) if view.real_users else config.best_by,
         best=_best(view),
@@ -334,6 +351,20 @@ def build_report(
         privacy=privacy_of(view),
         base_scored_by=base_users,
         real_users=tuple(_real_user(user, criterion, view.base) for user in view.real_users.values()),
+        visitors=visitors_report(view),
+    )
+
+
+def visitors_report(view: RunView) -> VisitorsReport | None:
+    """Return what the visitors have reported, or None for another kind of run."""
+    if (visitors := view.visitors) is None:
+        return None
+    return VisitorsReport(
+        count=len(visitors.totals),
+        new_examples=visitors.examples.total() if view.has.user_figures else None,
+        corrections=visitors.corrections.total() if view.has.user_figures and view.has.classes else None,
+        pools=visitors.pools,
+        shared_round=visitors.shared_round,
     )
 
 
@@ -379,7 +410,9 @@ def _accepted_tasks(view: RoundView) -> list[TaskView]:
     return [task for _, task in sorted(view.tasks.items()) if task.counts]
 
 
-def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> RoundReport:
+def round_report(run: RunView, view: RoundView, own_accuracy: float | None = None) -> RoundReport:
+    """Return the report of one round."""
+    visitors = run.visitors if run.has.user_figures else None
     accepted, cost = view.counted, run.cost.rounds.get(view.number)
     closed, published, failed = view.rules.closed, view.rules.published, view.rules.failed
     rejected = [task for _, task in sorted(view.tasks.items()) if task.state == "rejected"]
@@ -404,12 +437,17 @@ def _round_report(run: RunView, view: RoundView, own_accuracy: float | None) -> 
         code=failed.code if failed else None,
         privacy=view.privacy,
         scored_by=view.evaluation.users if view.evaluation else (),
+        new_examples=visitors.examples[view.number] if visitors else None,
+        corrections=visitors.corrections[view.number] if visitors and run.has.classes else None,
+        went_back_to=run.visitors.went_back.get(view.number) if run.visitors else None,
     )
 
 
 def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
     assert view.started is not None
-    models = [round_view.rules.published.model.sha256 for round_view in rounds if round_view.rules.published]
+    models = [
+        each.rules.published.model.sha256 for each in rounds if each.rules.published and view.is_kept(each.number)
+    ]
     digest, newest = models[-1] if models else view.started.base_model.sha256, view.newest_evaluation
     if newest is None or newest.model != digest:
         return FinalModel(model_sha256=digest)

@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
+from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.measures import LOSS
+from fedbus.agents.core.schemas.measures import LOSS, Measure
+from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.metric import BEST_MARK, epsilon_text
-from fedbus.agents.tools.analysis.report.build import RoundReport, RunReport
+from fedbus.agents.tools.analysis.report.build import RoundReport, RunReport, VisitorsReport
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable
 from fedbus.data.wording import first_of
 
 MAX_MEASURES = 3
 """Most measures in the table of rounds. report.json has all."""
+MAX_ROUNDS = 20
+"""Most rounds in the table of a run with visitors."""
 
 
 def pooled_table(report: RunReport) -> TextTable:
     """Return the pooled scores of each model, with the numbers of users who have scored and trained it."""
     base = [RoundReport(round=0, **report.base.figures(), scored_by=report.base_scored_by)] if report.base else []
+    if report.visitors:
+        return visitor_rounds([*base, *report.rounds[-MAX_ROUNDS:]], report.metric, report.users)
     criterion, models = Criterion.parse(report.best_by), [*base, *report.rounds]
     known = dict.fromkeys(each for row in models for each in row.measures())
     wanted = (each for each in known if not each.is_per_class or not report.base or report.base.recall is None)
@@ -38,6 +44,39 @@ def pooled_table(report: RunReport) -> TextTable:
     ]
     headings = ("round", *(it.name for it in (*values, *shown)), "scored by", "updates", *["ε"] * has_noise, "seconds")
     return TextTable(f"{report.run}: {report.status}", headings, rows)
+
+
+def visitor_rounds(rounds: Sequence[RoundReport], metric: Measure, places: int) -> TextTable:
+    """Return a table of these rounds of a run with visitors, without empty columns."""
+    columns: dict[str, list[object]] = {
+        "round": [row.round or "base" for row in rounds],
+        "back to": ["base" if row.went_back_to == 0 else row.went_back_to for row in rounds],
+        f"held-out {metric.name}": [metric.text(metric.of(row)) or None for row in rounds],
+        "places": [
+            "dropped" if it.failed else f"{it.updates_accepted}/{places}" if it.round else None for it in rounds
+        ],
+        "new examples": [row.new_examples for row in rounds],
+        "corrections": [row.corrections for row in rounds],
+        "ε": [row.privacy and epsilon_text(row.privacy.epsilon) for row in rounds],
+    }
+    shown = {name: ["" if it is None else str(it) for it in cells] for name, cells in columns.items()}
+    shown = {name: cells for name, cells in shown.items() if any(cells) or name == "round"}
+    return TextTable("", list(shown), list(zip(*shown.values(), strict=True)))
+
+
+def visitor_lines(report: VisitorsReport | None) -> dict[str, str]:
+    """Return lines by their labels: the counts, the first and the latest pooled score, and the shared model."""
+    if report is None:
+        return {}
+    counts = {"new examples": report.new_examples, "corrections": report.corrections}
+    reported = " and ".join(number_of(count, noun) for noun, count in counts.items() if count is not None)
+    lines = {"visitors": f"{report.count}{f', who report {reported}' * bool(report.new_examples)}"}
+    for label, pool in zip(("lately", "at first"), report.pools[-1:] + report.pools[:-1], strict=False):
+        rounds = f"round {pool.last}" if pool.first == pool.last else f"rounds {pool.first} to {pool.last}"
+        basis = number_of(pool.count, "new examples" if reported else "masked updates")
+        basis = basis if reported else f"the examples of {basis}"
+        lines[label] = f"{pool.right / pool.count:.0%} right on {basis} in {rounds}, as reported"
+    return lines | {"shared": "the model of " * bool(report.shared_round) + name_of(report.shared_round)}
 
 
 def real_users_table(report: RunReport) -> TextTable:

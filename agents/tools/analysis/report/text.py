@@ -24,7 +24,7 @@ from fedbus.agents.core.views.metric import (
 )
 from fedbus.agents.core.views.privacy import BLANK_METRICS
 from fedbus.agents.tools.analysis.report.build import ClassReport, RunReport
-from fedbus.agents.tools.analysis.report.real_text import MAX_MEASURES, pooled_table
+from fedbus.agents.tools.analysis.report.real_text import MAX_MEASURES, pooled_table, visitor_lines
 from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
 
 FURTHER_WIDTH = 12
@@ -46,7 +46,7 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
     ``note`` is added to the caption with the total duration.
     """
     title = f"{report.run}: {report.status}"
-    if report.real_users:
+    if report.real_users or report.visitors:
         pooled, total = pooled_table(report), f"{duration(report.wall_seconds)} in total"
         return ruled_table(pooled.headings, pooled.rows, ">", title=title, title_justify="left", caption=total)
     table = ruled_table((), title=title, title_justify="left", padding=0)
@@ -156,7 +156,7 @@ def results_in_words(report: RunReport) -> list[str]:
         final = {each: each.value(report.final) for each in (criterion, Criterion())}
         figures = ", ".join(each.metric(metric).named(value) for each, value in final.items() if value is not None)
         lines.append(f"result: {name_of(newest)}, {figures} on {REPORT_HALF}")
-    return lines
+    return lines + [f"{label}: {line}" for label, line in visitor_lines(report.visitors).items()]
 
 
 def means_in_words(report: RunReport) -> str:

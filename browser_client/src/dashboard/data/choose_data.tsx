@@ -151,7 +151,8 @@ export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
   const classes = shortList(model.classes.map(displayName));
   return (
     <p id="sources">
-      The model <b>{name}</b> is trained on the data of {quantity(run.playback.view.users, 'users')}.{' '}
+      The model <b>{name}</b> is trained on the data of{' '}
+      {run.playback.view.visitors ? 'visitors' : quantity(run.playback.view.users, 'users')}.{' '}
       {'vocabulary' in model
         ? `It sorts texts into ${counted(model.classes.length)} classes: ${classes}.`
         : 'tokens' in model

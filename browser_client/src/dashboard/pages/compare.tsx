@@ -1,8 +1,9 @@
 /** Compare runs: scores, cost and results by class, and the settings that differ. */
 import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { areComparable, bestRound, isIndependent, resultOf, scoredRounds } from '../../runs/best';
+import { areComparable, bestRound, isIndependent, keptRounds, resultOf } from '../../runs/best';
 import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/class_measures';
+import { hasEvaluations } from '../../runs/contents';
 import { type ClassMeasure, measureOf, valueIn } from '../../runs/criterion';
 import { modelCurve, type XAxis } from '../../runs/curves';
 import { displayName, formatPoints } from '../../runs/details';
@@ -15,7 +16,17 @@ import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { MEASURES } from '../../schemas/generated/measures';
 import { CLASS_MEASURES, DEFAULT_CRITERION, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { runStartOf, useDetails, useModel } from '../context';
-import { capital, changeText, counted, megabytes, percent, roundName, roundsText, toDecimals } from '../format';
+import {
+  capital,
+  changeText,
+  counted,
+  megabytes,
+  percent,
+  quantity,
+  roundName,
+  roundsText,
+  toDecimals,
+} from '../format';
 import { criteriaOf, metricBy, metricOf, sharedName, sharedText } from '../metric';
 import { isMissing, type OpenRun } from '../model';
 import { AxisChoice, type Curve, LineChart, useCriterion } from '../parts/charts';
@@ -113,6 +124,8 @@ function Comparison({ names, runs }: Compared): JSX.Element {
   const chosen = criterion === DEFAULT_CRITERION ? null : metricBy(criterion, DEFAULT_KIND);
   const scores = curves((view) => modelCurve(view, axis, criterion));
   const loss = curves((view) => modelCurve(view, axis, 'loss'));
+  const isScored = views.some(({ has }) => hasEvaluations(has));
+  const reported = curves(({ visitors }) => visitors?.pools.map((it) => [it.last, it.right / it.count]) ?? []);
   const time = curves(({ rounds }) =>
     [...rounds.values()].flatMap((round) => {
       const seconds = roundSeconds(round);
@@ -142,13 +155,23 @@ function Comparison({ names, runs }: Compared): JSX.Element {
         }
       >
         <div class="charts">
-          <LineChart
-            title={`${capital(chosen?.name ?? sharedName(kinds))} by ${axis}`}
-            xLabel={axis}
-            format={chosen?.text ?? sharedText(kinds)}
-            curves={scores}
-          />
-          {criterion !== 'loss' && (
+          {isScored && (
+            <LineChart
+              title={`${capital(chosen?.name ?? sharedName(kinds))} by ${axis}`}
+              xLabel={axis}
+              format={chosen?.text ?? sharedText(kinds)}
+              curves={scores}
+            />
+          )}
+          {reported.some(({ points }) => points.length > 0) && (
+            <LineChart
+              title="Right on new examples, as visitors report"
+              xLabel="round"
+              format={(share) => percent(share)}
+              curves={reported}
+            />
+          )}
+          {isScored && criterion !== 'loss' && (
             <LineChart title={`Loss by ${axis}`} xLabel={axis} format={(value) => toDecimals(value, 2)} curves={loss} />
           )}
           <LineChart title="Duration by round" xLabel="round" hasSeconds format={formatSeconds} curves={time} />
@@ -205,7 +228,7 @@ function ByRun(props: {
 
 function Results({ names, runs }: Compared): JSX.Element {
   const views = runs.map(({ playback }) => playback.view);
-  const models = views.map(scoredRounds);
+  const models = views.map(keptRounds);
   const name = sharedName(views.map(({ kind }) => kind));
   /** Return the result of a run's base model (0) or latest model (-1). */
   const valueOf = (at: number, model: 0 | -1, criterion: string): number | null => {
@@ -237,7 +260,10 @@ function Results({ names, runs }: Compared): JSX.Element {
     [isByAccuracy ? `best ${name}` : 'best model', views.map((view) => bestText(view, !isByAccuracy))],
     ...(views.some(({ protection }) => protection !== null) ? [['privacy', views.map(privacyText)] as const] : []),
     ['rounds completed', views.map(roundsText)],
-    ['users', views.map(({ users }) => counted(users))],
+    [
+      'users',
+      views.map(({ users, visitors }) => (visitors ? quantity(visitors.totals.size, 'visitors') : counted(users))),
+    ],
     ['MB up', views.map(({ cost }) => megabytes(cost.total.bytes_up))],
     ['MB down', views.map(({ cost }) => megabytes(cost.total.bytes_down))],
     [
@@ -256,7 +282,12 @@ function Results({ names, runs }: Compared): JSX.Element {
   ];
   return (
     <Card title="Results" id="results">
-      <ByRun label="Results" first="Result" names={names} rows={rows} />
+      <ByRun
+        label="Results"
+        first="Result"
+        names={names}
+        rows={rows.filter(([, cells]) => !views[0]!.visitors || cells.some((cell) => cell !== '–'))}
+      />
     </Card>
   );
 }

@@ -279,6 +279,7 @@ export function summaryOf(entry: Entry): string {
   const where = [round === undefined ? '' : `round ${round}`, user ?? ''].filter((part) => part !== '').join(', ');
   switch (event?.type) {
     case 'fedbus.run.started':
+      if (event.data.config.visitors) return `rounds of ${event.data.users} places for visitors`;
       return `${event.data.users} users, ${event.data.config.rounds} rounds`;
     case 'fedbus.update.submitted':
       return event.data.client === user ? where : `${where} by ${event.data.client}`;

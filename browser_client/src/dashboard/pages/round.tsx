@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { areComparable } from '../../runs/best';
-import { hasUserPredictions } from '../../runs/contents';
+import { hasEvaluations, hasUserPredictions } from '../../runs/contents';
 import { isNamed, valueIn } from '../../runs/criterion';
 import { formatSeconds } from '../../runs/durations';
 import {
@@ -19,7 +19,7 @@ import { measuresOwn, ownAccuracyByRound, roundsNeeded } from '../../runs/run_vi
 import { processedLabel, settingsOf } from '../../runs/settings_table';
 import { computationStart, explainRound, secondsBetween, secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
-import { ageOf, learningRateText, megabytes, quantity, stateOf, toSignificant } from '../format';
+import { ageOf, learningRateText, megabytes, quantity, roundName, stateOf, toSignificant, workerOf } from '../format';
 import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { ClassMeasures } from '../parts/class_measures';
@@ -29,6 +29,7 @@ import { epsilonText, HelperSteps } from '../parts/privacy';
 import { Sites } from '../parts/sites';
 import { LongList, Table, useFirstRows } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
+import { VisitorFigures } from '../parts/visitors';
 import type { Route } from '../route';
 import { Quorum } from './run';
 
@@ -56,23 +57,32 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const isUnfinished = view.finished_at !== null && ['asked', 'open', 'closed'].includes(phase);
   const sections = useSections(4);
   const isNextPlanned = (view.rounds.get(number + 1)?.planned_at ?? null) !== null;
-  const before = number === 1 ? view.base : (view.rounds.get(number - 1)?.score ?? null);
+  const origin = view.visitors?.went_back.get(number);
+  const previous = origin ?? number - 1;
+  const before = previous === 0 ? view.base : (view.rounds.get(previous)?.score ?? null);
   const metric = metricOf(view.kind);
   const things = thingsOf(view.kind);
   const own = ownAccuracyByRound(view);
   const further = furtherCriterion(view, round.score ?? undefined);
   const [main, ...others] = reportedCriteria(view);
   const isUnscored = phase === 'published' && run.playback.latest('evaluation.failed', number) !== null;
+  const lacksScores = isUnscored || round.isDropped || !hasEvaluations(view.has);
   const cost = view.cost.rounds.get(number);
   if (view.rounds_planned > 0 && number > roundsNeeded(view)) {
     return <Notice title={`Round ${number}`}>This run has only {quantity(roundsNeeded(view), 'rounds')}.</Notice>;
   }
-  const phaseText =
-    awaitedHelpers(round).length > 0 ? 'waiting for helpers' : isUnscored ? 'no scores' : PHASE_TEXTS[phase];
+  const texts = {
+    ...PHASE_TEXTS,
+    ...(view.has.visitors && { open: 'waiting for visitors' }),
+    ...(round.isDropped && { failed: 'dropped' }),
+    ...(lacksScores && { published: isUnscored ? 'no scores' : 'completed' }),
+  };
+  const phaseText = awaitedHelpers(round).length > 0 ? 'waiting for helpers' : texts[phase];
   return (
     <>
       <Heading title={`Round ${number}`}>
         <Chip kind={isUnfinished ? 'unfinished' : phase}>{isUnfinished ? 'unfinished' : phaseText}</Chip>
+        {origin !== undefined && <span class="soft">goes back to {roundName(origin)}</span>}
         <span class="actions">
           {number > 1 && <Link to={{ view: 'round', run: name, round: number - 1 }}>Round {number - 1}</Link>}
           {number < view.rounds_planned && (view.finished_at === null || isNextPlanned) && (
@@ -81,7 +91,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         </span>
       </Heading>
       <dl class="figures">
-        {(isUnscored ? [] : [...(further === null ? [] : [further]), main, ...others.filter(isNamed)]).map(
+        {(lacksScores ? [] : [...(further === null ? [] : [further]), main, ...others.filter(isNamed)]).map(
           (criterion) => (
             <Change
               key={criterion}
@@ -101,10 +111,13 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           />
         )}
         {measuresOwn(view) && <Figure value={round.mismatched_images} label={`own ${things} misclassified before`} />}
-        {view.has.quantity && (
+        {view.has.quantity && !lacksScores && (
           <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
         )}
-        {view.has.user_figures && <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />}
+        <VisitorFigures view={view} round={number} />
+        {view.has.user_figures && !view.visitors && (
+          <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />
+        )}
         {view.has.budget && (
           <>
             <Figure
@@ -177,7 +190,9 @@ function Explanation({ run, round }: { run: OpenRun; round: RoundView }): JSX.El
       ))}
       {round.published_at === null && (
         <p class="lead">
-          {round.failed ? `The round failed: ${round.ended}` : 'This round has not produced a model yet.'}
+          {round.failed
+            ? `The round ${round.isDropped ? 'was dropped' : 'failed'}: ${round.ended}`
+            : 'This round has not produced a model yet.'}
         </p>
       )}
     </Card>
@@ -282,9 +297,7 @@ function Waterfall({ round, version, now }: { round: RoundView; version: number;
         </label>
         <ul class="key" aria-hidden="true">
           <li data-part="waited">
-            {round.has.user_figures
-              ? `waiting for ${round.has.labels ? 'a client' : 'the site'}`
-              : 'from the task to its update'}
+            {round.has.user_figures ? `waiting for ${workerOf(round.has)}` : 'from the task to its update'}
           </li>
           {hasUserPredictions(round.has) && <li data-part="predicted">predicting</li>}
           {round.has.user_figures && <li data-part="trained">training</li>}
@@ -300,7 +313,7 @@ function Waterfall({ round, version, now }: { round: RoundView; version: number;
             task={tasks[at]!}
             from={from}
             to={to}
-            hasTimes={round.has.user_figures}
+            round={round}
             link={{ view: 'user', run, round: round.round, user: tasks[at]!.user }}
           />
         )}
@@ -309,8 +322,9 @@ function Waterfall({ round, version, now }: { round: RoundView; version: number;
   );
 }
 
-function Timeline(props: { task: TaskView; from: number; to: number; hasTimes: boolean; link: Route }): JSX.Element {
-  const { task, from, to, hasTimes, link } = props;
+function Timeline(props: { task: TaskView; from: number; to: number; round: RoundView; link: Route }): JSX.Element {
+  const { task, from, to, round, link } = props;
+  const hasTimes = round.has.user_figures;
   const position = (time: number): number => 100 * Math.max(0, Math.min(1, (time - from) / (to - from))) || 0;
   const assigned = Date.parse(task.assigned_at ?? '') || from;
   const submitted = task.submitted_at === null ? null : Date.parse(task.submitted_at);
@@ -324,7 +338,7 @@ function Timeline(props: { task: TaskView; from: number; to: number; hasTimes: b
     />
   );
   const seconds = secondsBetween(task.assigned_at, task.submitted_at ?? task.refused_at);
-  const state = stateOf(task);
+  const state = stateOf(task, round);
   const by = [ageOf(task), task.client].filter((text) => text !== '' && text !== task.user).join(', ');
   return (
     <Link to={link} class="fall">

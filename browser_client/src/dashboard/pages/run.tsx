@@ -1,6 +1,7 @@
 /** One run: the quality of its model, the progress of the current round, and its clients. */
 import type { JSX } from 'preact';
-import { areComparable, bestRound, scoredRounds } from '../../runs/best';
+import { areComparable, bestRound, keptRounds, scoredRounds } from '../../runs/best';
+import { hasEvaluations } from '../../runs/contents';
 import { isNamed, valueIn } from '../../runs/criterion';
 import { displayName } from '../../runs/details';
 import { about, duration, formatSeconds } from '../../runs/durations';
@@ -28,6 +29,7 @@ import {
   NONE,
   percent,
   quantity,
+  roundName,
   runTime,
   shortList,
   statusText,
@@ -47,6 +49,7 @@ import { Sites, useConnections } from '../parts/sites';
 import { Table, useFirstRows, usePage } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
 import { UserResults } from '../parts/user_results';
+import { Visitors } from '../parts/visitors';
 import { EventList } from './events';
 
 /** Number of events on the card “Latest events”. */
@@ -62,7 +65,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const { view } = playback;
   const round = currentRound(view);
   const { value: details, isLoading } = useDetails(run);
-  const isCompared = scoredRounds(view).length > 1;
+  const isCompared = keptRounds(view).length > 1;
   const sections = useSections(5);
   return (
     <>
@@ -74,14 +77,22 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
         <Privacy view={view} />
         {playback.isLive && hasPhotos(run) && <RunPhotos key={name} run={run} />}
         <div class="columns wide-first">
-          {sections > 1 && (view.has.held_out || view.base !== null ? <Curves view={view} /> : <NoScores run={run} />)}
+          {sections > 1 &&
+            (view.has.held_out || view.base !== null ? (
+              <Curves view={view} />
+            ) : view.visitors ? (
+              <Visitors view={view} />
+            ) : (
+              <NoScores run={run} />
+            ))}
           {sections > 2 && <CurrentRound run={run} round={round} />}
         </div>
       </div>
       {sections > 3 && (
         <>
           {view.real_users.size > 0 && <Sites run={run} />}
-          {view.finished_at !== null && roundsDone(view) > 0 && <Downloads run={run} />}
+          {view.visitors && view.has.held_out && <Visitors view={view} />}
+          {(view.finished_at !== null || view.visitors) && roundsDone(view) > 0 && <Downloads run={run} />}
           <Rounds view={view} />
           {details !== null && isCompared && !areComparable(view, 0, scoredRounds(view).at(-1)!.round) && (
             <p class="lead">Other sites measured the base model than the latest one, so the changes below are rough.</p>
@@ -196,7 +207,7 @@ function Subject({ run }: { run: OpenRun }): JSX.Element {
   const noise = Number(settings.get('labelling.error_rate') ?? 0);
   const facts = {
     Model: manifest?.name ?? ((!has.labels && has.subject) || NONE),
-    Data: `${thingsOf(kind)} ${has.labels ? `of ${quantity(users, 'users')}` : `that stay at ${quantity(users, 'sites')}`}${names ? ` (${names})` : ''}`,
+    Data: `${thingsOf(kind)} ${has.labels ? `of ${quantity(users, 'users')}` : has.visitors ? 'that visitors keep' : `that stay at ${quantity(users, 'sites')}`}${names ? ` (${names})` : ''}`,
     Labels: noise > 0 ? `${percent(noise)} wrong on purpose` : settings.get('labelling.model'),
     Strategy: settings.get('strategy'),
   };
@@ -230,7 +241,7 @@ function Ended({ view }: { view: RunView }): JSX.Element | null {
     );
   }
   if (view.status !== 'failed' && view.status !== 'cancelled') return null;
-  const failed = [...view.rounds.values()].find((round) => round.failed);
+  const failed = [...view.rounds.values()].find((round) => round.failed && !round.isDropped);
   return (
     <Banner id="ended">
       <b>The run {view.status === 'failed' ? 'failed' : 'was cancelled'}.</b> <ExternalText>{view.reason}</ExternalText>{' '}
@@ -269,7 +280,7 @@ function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null })
       aside={<Link to={{ view: 'round', run: name, round: round.round }}>Round details</Link>}
     >
       <Quorum run={run} round={round} />
-      {!view.has.labels && view.finished_at === null && (
+      {view.real_users.size > 0 && view.finished_at === null && (
         <p class="lead">
           A round waits for every site. Once it has its quorum, it excuses those that have a problem, are revoked, or
           stay away for too long.
@@ -303,7 +314,11 @@ export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.
         mark={round.quorum / Math.max(1, round.users)}
       />
       <p class="lead">
-        {counted(received)} of {quantity(round.users, 'updates')} accepted, {counted(round.quorum)} needed (quorum)
+        {counted(received)} of{' '}
+        {round.has.visitors
+          ? `${quantity(round.users, 'places')} taken`
+          : `${quantity(round.users, 'updates')} accepted`}
+        , {counted(round.quorum)} needed (quorum)
         {rejected > 0 && (
           <>
             , <b data-tone="loss">{rejected} rejected</b>
@@ -312,7 +327,7 @@ export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.
         {left !== null && ` · ${about(left)} to go`}
         {round.ended !== '' && (
           <>
-            {round.failed ? ' · failed: ' : ' · closed: '}
+            {round.isDropped ? ' · dropped: ' : round.failed ? ' · failed: ' : ' · closed: '}
             <ExternalText>
               {round.ended === 'all' && !round.has.labels && received < round.users
                 ? 'no further update was awaited'
@@ -334,12 +349,13 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
     .sort((a, b) => b.round - a.round);
   const [shown, pager] = usePage(rounds, ROUNDS_PER_PAGE, (first, last) => `${first.round} to ${last.round}`);
   if (rounds.length === 0) return null;
-  const longest = Math.max(...rounds.map((round) => roundSeconds(round) ?? 0));
+  const longest = rounds.reduce((most, round) => Math.max(most, roundSeconds(round) ?? 0), 0);
   const best = bestRound(view);
   const metric = metricOf(view.kind);
   const own = ownAccuracyByRound(view);
   const things = thingsOf(view.kind);
-  const { has } = view;
+  const { has, visitors } = view;
+  const hasError = has.quantity && hasEvaluations(has);
   const further = furtherCriterion(view, scoredRounds(view).at(-1)?.score);
   const reported = has.held_out || view.base !== null ? reportedCriteria(view) : ([] as string[]);
   const named = reported.filter(isNamed);
@@ -361,7 +377,7 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
       text: `Own ${things}`,
       title: `Accuracy on the users' own ${things}. The next round measures it.`,
     },
-    has.quantity && { text: 'Mean error', title: 'Mean absolute error on held-out examples, in the unit of the label' },
+    hasError && { text: 'Mean error', title: 'Mean absolute error on held-out examples, in the unit of the label' },
     has.backdoor && {
       text: 'Backdoor',
       title: 'Images with the patch that the model takes for the target class of the backdoor',
@@ -372,10 +388,11 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
       text: 'Scored at',
       title: 'Only rounds with the same sites as the newest one compete for the best',
     },
-    'Updates',
+    ...(visitors?.counts(0) ?? []).map(([label]) => capital(label)),
+    visitors ? 'Places' : 'Updates',
     'Rejected',
     has.user_figures
-      ? {
+      ? !visitors && {
           text: 'Trained on',
           title: has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites',
         }
@@ -387,12 +404,15 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const row = (round: RoundView): JSX.Element => {
     const seconds = roundSeconds(round);
     const rejected = rejectedTasks(round).length;
+    const origin = visitors?.went_back.get(round.round);
     const pooled = view.pooled.get(round.round);
     const cost = view.cost.rounds.get(round.round);
     return (
       <tr key={round.round}>
         <th scope="row">
           <Link to={{ view: 'round', run: name, round: round.round }}>Round {round.round}</Link>{' '}
+          {round.isDropped && <Chip kind="unfinished">dropped</Chip>}
+          {origin !== undefined && <small>back to {roundName(origin)}</small>}
           {round.round === best?.round && (
             <span
               title={`by ${metricBy(view.best_by, view.kind).name} on ${best.halves ? 'half of ' : ''}the held-out ${things}`}
@@ -403,23 +423,25 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
         </th>
         {further !== null && <td>{metricBy(further, view.kind).text(valueIn(round.score, further, view.best_by))}</td>}
         {reported.includes('accuracy') && (
-          <td>{round.failed ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
+          <td>{round.failed && !round.isDropped ? 'failed' : metric.text(round.score?.accuracy ?? null)}</td>
         )}
         {measuresOwn(view) && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
-        {has.quantity && <td>{errorText(round.score?.mean_absolute_error)}</td>}
+        {hasError && <td>{errorText(round.score?.mean_absolute_error)}</td>}
         {has.backdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
         {reported.includes('loss') && <td>{toDecimals(round.score?.loss ?? null, 3)}</td>}
         {named.map((each) => (
           <td key={each}>{toDecimals(valueIn(round.score, each, view.best_by), 3)}</td>
         ))}
         {view.pooled.size > 0 && <td title={pooled?.join(', ')}>{pooled ? quantity(pooled.length, 'sites') : NONE}</td>}
+        {visitors?.counts(round.round).map(([label, count]) => (
+          <td key={label}>{counted(count)}</td>
+        ))}
         <td>
           {countedUpdates(round)} / {round.users}
         </td>
         <td data-tone={rejected > 0 ? 'loss' : undefined}>{rejected}</td>
-        <td>
-          {has.user_figures ? counted(round.trained_images) : round.privacy && epsilonText(round.privacy.epsilon)}
-        </td>
+        {has.user_figures && !visitors && <td>{counted(round.trained_images)}</td>}
+        {has.budget && <td>{round.privacy && epsilonText(round.privacy.epsilon)}</td>}
         <td>{cost ? megabytes(cost.bytes_up) : NONE}</td>
         <td>{cost ? megabytes(cost.bytes_down) : NONE}</td>
         <td class="time">
@@ -446,7 +468,8 @@ function TotalCost({ view: { cost, simulated, has } }: { view: RunView }): JSX.E
     <p class="lead" id="cost">
       Cost of {quantity(cost.rounds.size, 'rounds')}: {megabytes(bytes_up)} MB up, {megabytes(bytes_down)} MB down, and{' '}
       {formatSeconds(seconds)}
-      {simulated?.devices && ' of virtual time'} without {has.labels && 'labelling and '}evaluation.
+      {simulated?.devices && ' of virtual time'}{' '}
+      {has.visitors ? 'with the wait for visitors' : `without ${has.labels ? 'labelling and ' : ''}evaluation`}.
     </p>
   );
 }

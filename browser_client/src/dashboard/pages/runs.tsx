@@ -5,6 +5,7 @@ import type { ClientLine } from '../../gateway/api';
 import { traitsOf } from '../../runs/contents';
 import { displayName } from '../../runs/details';
 import { duration } from '../../runs/durations';
+import { NO_LAST_ROUND } from '../../schemas/generated/events';
 import type { RunLine } from '../../schemas/generated/gateway';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { useModel } from '../context';
@@ -106,7 +107,7 @@ function Line(props: {
   const { best_round: best, best_by, further, kind } = line;
   const metric = metricOf(kind);
   // A stop rule or a spent privacy budget completes a run early.
-  const isEarly = status === 'completed' && models < rounds;
+  const isEarly = status === 'completed' && models < rounds && !line.has_visitors;
   const by = best_by === (further || DEFAULT_CRITERION) ? '' : ` ${metricBy(best_by, kind).name}`;
   // Other sites may have measured the base model.
   const gain = line.is_at_sites || accuracy === null || base === null || models === 0 ? null : accuracy - base;
@@ -133,8 +134,8 @@ function Line(props: {
         <Chip kind={status}>{status}</Chip>
       </td>
       <td class="progress wide">
-        <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />
-        {isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}
+        {rounds !== NO_LAST_ROUND && <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />}
+        {rounds === NO_LAST_ROUND ? counted(models) : isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}
       </td>
       <td>
         {further !== '' ? (
@@ -156,7 +157,13 @@ function Line(props: {
           </small>
         )}
       </td>
-      <td class="wide">{line.is_at_sites ? quantity(users, 'sites') : counted(users)}</td>
+      <td class="wide">
+        {line.is_at_sites
+          ? quantity(users, 'sites')
+          : line.has_visitors
+            ? `${quantity(users, 'visitors')} a round`
+            : counted(users)}
+      </td>
       <td title={new Date(started).toLocaleString()}>{duration((now - Date.parse(started)) / 1000)} ago</td>
     </tr>
   );

@@ -72,6 +72,11 @@ export function TrainPage(): JSX.Element {
           <code>fedbus token create --role train</code>
         </Banner>
       )}
+      {openRuns(model.runList?.filter((line) => line.has_visitors) ?? []).map((run) => (
+        <p key={run} class="lead">
+          Run {run} learns from visitors. To get its link: <code>fedbus token create --role train --run {run}</code>
+        </p>
+      ))}
       <Banner id="problem" role="alert">
         {problem || (participation?.view.problem ?? '')}
       </Banner>

@@ -20,7 +20,7 @@ import { crc32 } from '../../training/kinds/image_classification';
 import { sliceImages } from '../../training/safetensors';
 import { selectExamples } from '../../training/selection';
 import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections } from '../context';
-import { ageOf, byteSize, counted, STATE_MEANINGS, stateOf, toDecimals, toSignificant } from '../format';
+import { ageOf, byteSize, counted, STATE_MEANINGS, stateOf, toDecimals, toSignificant, workerOf } from '../format';
 import type { OpenRun } from '../model';
 import { LineChart } from '../parts/charts';
 import { Banner, Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
@@ -50,7 +50,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
   const assignment = run.playback.latest('task.assigned', assignedIn, user);
   const submission = run.playback.latest('update.submitted', assignedIn, user);
   const update = submission && fullData(submission, UpdateSubmitted);
-  const state = stateOf(task);
+  const state = stateOf(task, round);
   const { has } = view;
   const later = task.submitted_at === null ? laterRound(view, roundNumber, user) : undefined;
   return (
@@ -60,7 +60,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
         {view.attackers.has(user) && <Chip kind="attack">hostile</Chip>}
         <span class="soft">
           {STATE_MEANINGS[state]}
-          {task.client !== '' && has.labels && (
+          {task.client !== '' && !view.real_users.has(user) && (
             <>
               {' · '}
               <ExternalText>{task.client}</ExternalText>
@@ -85,12 +85,16 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
           <Link to={{ view: 'user', run: name, round: later.round, user }}>round {later.round}</Link>.
         </p>
       )}
-      {has.user_figures ? <Metrics run={run} task={task} update={update} /> : <Masked task={task} update={update} />}
+      {state === 'free' ? null : has.user_figures ? (
+        <Metrics run={run} task={task} update={update} />
+      ) : (
+        <Masked task={task} update={update} />
+      )}
       {isCounted(task) && has.labels && update?.metrics.own_examples !== true && (
         <AuditLink run={run} round={roundNumber} user={user} />
       )}
       {!has.labels ? (
-        <Sites run={run} until={roundNumber} only={user} />
+        !has.visitors && <Sites run={run} until={roundNumber} only={user} />
       ) : update?.metrics.own_examples === true ? (
         <Card title="Examples">
           <p class="lead">
@@ -143,10 +147,13 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
           label="misclassified examples"
         />
       )}
+      {run.playback.view.visitors && update && (
+        <Figure value={update.metrics.examples} label="examples, as the visitor reports" />
+      )}
       <Figure value={isSubmitted ? counted(task.trained_images) : '–'} label={processedLabel(runStartOf(run))} />
       <Figure
         value={waited === null ? '–' : formatSeconds(waited)}
-        label={`waiting time for ${run.playback.view.has.labels ? 'a client' : 'the site'}`}
+        label={`waiting time for ${workerOf(run.playback.view.has)}`}
       />
       <Figure value={isSubmitted ? formatSeconds(task.predict_s + task.train_s) : '–'} label="computation time" />
       <Figure value={update === null ? '–' : byteSize(update.update.size)} label="size of the uploaded update" />

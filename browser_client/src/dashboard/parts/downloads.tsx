@@ -1,4 +1,4 @@
-/** The files of a finished run: its model, its table of rounds and its report. */
+/** The files of a run: its model, its table of rounds and its report. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { bestRound } from '../../runs/best';
@@ -19,7 +19,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
   const best = bestRound({ ...view, base: null });
-  const round = best?.round ?? roundsDone(view);
+  const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
   const isServed = run.feed !== null && model.me?.run === null;
   const mayTrain = isServed && model.hasRole('train');
   const save = async (path: string): Promise<void> => {
@@ -58,8 +58,8 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       <div role="status">{busy !== '' && 'Preparing the file …'}</div>
       <Problem>{problem}</Problem>
       <p class="lead">
-        <code>{`fedbus model export ${name} --round ${round} -o model`}</code> writes the {best ? 'best' : 'last'}{' '}
-        trained model.{' '}
+        <code>{`fedbus model export ${name} --round ${round} -o model`}</code> writes the{' '}
+        {view.visitors ? 'model that pages get' : `${best ? 'best' : 'last'} trained model`}.{' '}
         {!isServed && !run.table && (
           <>
             <code>fedbus report {name}</code> writes a report, which offers the table.{' '}

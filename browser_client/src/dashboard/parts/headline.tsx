@@ -1,7 +1,8 @@
 /** The figures at the top of a run's page. Where the accuracy says little, they begin with what says more. */
 import type { JSX } from 'preact';
-import { areComparable, bestRound, isIndependent, resultOf, type ScoredRound, scoredRounds } from '../../runs/best';
+import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
 import { leadingClasses, meansOf, type MeasuredClass, measuredClasses, rareClasses } from '../../runs/class_measures';
+import { hasEvaluations } from '../../runs/contents';
 import { type ClassMeasure, isNamed, merit, valueIn } from '../../runs/criterion';
 import { changes, type ClassResults } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
@@ -10,6 +11,7 @@ import { usualSeconds } from '../../runs/timing';
 import { counted, NONE, quantity, roundName, roundsText } from '../format';
 import { errorText, type Metric, metricBy, metricOf, reportedCriteria, thingsOf, toneOf } from '../metric';
 import { Figure } from './elements';
+import { VisitorFigures } from './visitors';
 
 /** With fewer held-out examples, a single one changes the accuracy by more than a point. */
 const FEW_EXAMPLES = 100;
@@ -19,7 +21,7 @@ const MAX_NAMED_MEANS = 2;
 export function Headline({ view, details }: { view: RunView; details: ClassResults | null }): JSX.Element {
   const { kind, has } = view;
   const [main, ...others] = reportedCriteria(view);
-  const scored = scoredRounds(view);
+  const scored = keptRounds(view);
   const [base, latest, best] = [scored[0], scored.at(-1), bestRound(view)];
   const best_by = best === null && !has.held_out ? main : view.best_by;
   const hasChange = latest !== base && areComparable(view, 0, latest!.round);
@@ -68,7 +70,7 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
       {ofClasses}
       {(has.held_out || latest) && result(main)}
       {others.filter(isNamed).slice(0, MAX_NAMED_MEANS).map(result)}
-      {view.has.quantity && (
+      {has.quantity && hasEvaluations(has) && (
         <Figure value={errorText(latest && resultOf(view, latest).mean_absolute_error)} label="mean absolute error" />
       )}
       {best_by === main && bestFigure}
@@ -81,9 +83,10 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
         />
       )}
       {pooled && <Figure value={`${pooled.length} of ${view.users}`} label="sites in the pooled scores" />}
+      <VisitorFigures view={view} />
       <Figure value={roundsText(view)} label="rounds completed" />
       {isOrdinary && has.labels && has.user_figures && <Figure value={trained} label="training examples processed" />}
-      {ofClasses.length === 0 && (
+      {ofClasses.length === 0 && !has.visitors && (
         <Figure value={usual === null ? NONE : formatSeconds(usual)} label="median round duration" />
       )}
     </dl>

@@ -109,7 +109,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
               : 'This round starts automatically. You can change these settings before it starts.'}
           </p>
           <label>
-            Quorum (fraction of users, up to 1)
+            Quorum (fraction of {view.has.visitors ? 'places' : 'users'}, up to 1)
             <input
               type="number"
               min="0.01"
@@ -120,17 +120,19 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
               onInput={(event) => setQuorum(event.currentTarget.value)}
             />
           </label>
-          <label>
-            {view.has.labels ? 'Deadline' : 'Absence after which a site is excused'} (seconds)
-            <input
-              type="number"
-              min="1"
-              max="86400"
-              placeholder="run setting"
-              value={deadline}
-              onInput={(event) => setDeadline(event.currentTarget.value)}
-            />
-          </label>
+          {!view.has.visitors && (
+            <label>
+              {view.has.labels ? 'Deadline' : 'Absence after which a site is excused'} (seconds)
+              <input
+                type="number"
+                min="1"
+                max="86400"
+                placeholder="run setting"
+                value={deadline}
+                onInput={(event) => setDeadline(event.currentTarget.value)}
+              />
+            </label>
+          )}
           <button type="submit">{next === 1 ? 'Start round 1' : `Apply to round ${next}`}</button>
           <p class="lead">
             <code>

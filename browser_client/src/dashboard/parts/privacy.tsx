@@ -57,7 +57,9 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
             </p>
           )}
           <p class="lead">
-            {view.has.labels ? BLANK_METRICS : "The sites' scores, summaries and numbers of examples are not masked."}
+            {view.real_users.size === 0
+              ? BLANK_METRICS
+              : "The sites' scores, summaries and numbers of examples are not masked."}
           </p>
         </div>
       </div>
@@ -125,7 +127,7 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
           ))}
         </Table>
       </Card>
-      {view.has.labels && <Means view={view} round={round} />}
+      {view.real_users.size === 0 && !round.isDropped && <Means view={view} round={round} />}
     </div>
   );
 }

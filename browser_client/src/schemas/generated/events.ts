@@ -21,6 +21,7 @@ export const PRIVACY_NOTES = {
   no_noise: 'The run adds no noise, so it makes no formal promise. A sum can reveal examples.',
   weak: 'With a planned ε above 10 at δ = 0.00001, the noise is too weak for a formal promise.',
   epsilon: 'ε limits what the sums reveal about a user, compared with empty updates. Smaller is more private.',
+  visitor_epsilon: 'ε limits what the sums reveal about a visitor\'s examples, compared with any other examples. It holds for one browser, which counts its own rounds.',
   own_epsilon: 'ε does not hold against the operator.',
   no_model: 'Helpers have answered for round {round}, which has no model. ε so far leaves that round out.',
   fork: 'ε counts only this run. What the earlier run has revealed adds to it.',

@@ -3,6 +3,10 @@
 import { type Checked, flag, integer, list, listOr, literal, optional, real, record, text,
   withDefault } from '../checks';
 
+/** Examples of visitors that fill a pool of rounds. */
+export const POOLED_EXAMPLES = 50;
+/** The number of pools from which they grow instead. */
+export const MOST_POOLS = 40;
 /** Ranges of accuracy in a histogram. */
 export const BINS = 10;
 /** Classes are imbalanced if one has this multiple of the average share. */

@@ -1,0 +1,75 @@
+/** Counts the visitors of a run and what they report. Mirrors agents/core/views/visitors.py, which explains the fields. */
+import { MOST_POOLS, POOLED_EXAMPLES } from '../schemas/generated/results';
+import type { RunContents } from './contents';
+import type { DataOf, KnownEvent } from './entry';
+
+export type Pool = Record<'first' | 'last' | 'count' | 'right', number>;
+
+export class VisitorsView {
+  readonly totals = new Map<string, readonly [number, number]>();
+  /** What each round's visitors have reported. */
+  readonly scores = new Map<number, Pool>();
+  readonly went_back = new Map<number, number>();
+  shared_round = 0;
+  readonly #madeIn: Map<string, number>;
+  readonly #cap: number;
+
+  constructor(
+    { base_model, config }: DataOf<'fedbus.run.started'>,
+    private readonly has: RunContents,
+  ) {
+    this.#madeIn = new Map([[base_model.sha256, 0]]);
+    this.#cap = config.images_per_user;
+  }
+
+  /** Apply the run's next event. */
+  fold({ type, data }: KnownEvent): void {
+    if (type === 'fedbus.update.submitted') {
+      const [judged, corrected] = this.totals.get(data.client) ?? [0, 0];
+      this.totals.set(data.client, [data.metrics.judged, data.metrics.corrected]);
+      const added = Math.min(data.metrics.judged - judged, this.#cap);
+      const wrong = Math.max(0, Math.min(data.metrics.corrected - corrected, added));
+      if (added > 0 && this.has.user_figures) this.#add(data.round, added, added - wrong);
+    } else if (type === 'fedbus.model.published') {
+      this.#madeIn.set(data.model.sha256, (this.shared_round = data.round));
+      const accuracy = data.privacy?.accuracy ?? null;
+      if (accuracy !== null) this.#add(data.round, data.updates, data.updates * accuracy);
+    } else if (type === 'fedbus.round.planned') {
+      const origin = this.#madeIn.get(data.base_model.sha256) ?? this.shared_round;
+      if (origin !== this.shared_round) this.went_back.set(data.round, (this.shared_round = origin));
+    }
+  }
+
+  #add(round: number, count: number, right: number): void {
+    this.scores.set(round, joined(this.scores.get(round), { first: round, last: round, count, right }));
+  }
+
+  /** Count the new examples and the corrections of a round or of all. A count that the run lacks is left out. */
+  counts(round?: number): (readonly [string, number])[] {
+    const scores = round === undefined ? [...this.scores.values()] : [this.scores.get(round) ?? EMPTY];
+    const { count, right } = scores.reduce(joined, EMPTY);
+    const all = [['new examples', count] as const, ['corrections', count - right] as const];
+    return this.has.user_figures ? all.slice(0, this.has.classes ? 2 : 1) : [];
+  }
+
+  /** The scores of neighbouring rounds. A small rest joins the pool before it. Going back begins a new pool. */
+  get pools(): Pool[] {
+    const scores = this.has.classes ? [...this.scores.values()].sort((a, b) => a.first - b.first) : [];
+    const size = Math.max(this.has.user_figures ? POOLED_EXAMPLES : 0, scores.reduce(joined, EMPTY).count / MOST_POOLS);
+    return [0, ...this.went_back.keys()].flatMap((start, at, starts) => {
+      const part = scores.filter(({ first }) => start <= first && first < (starts[at + 1] ?? Infinity));
+      const pools: Pool[] = [];
+      let left = part.reduce(joined, EMPTY).count;
+      for (const score of part) {
+        pools.push(Math.min(pools.at(-1)?.count ?? 0, left) >= size ? score : joined(pools.pop(), score));
+        left -= score.count;
+      }
+      return pools;
+    });
+  }
+}
+
+const EMPTY: Pool = { first: 0, last: 0, count: 0, right: 0 };
+
+const joined = (a: Pool | undefined, b: Pool): Pool =>
+  a ? { first: a.first, last: b.last, count: a.count + b.count, right: a.right + b.right } : b;
