@@ -250,13 +250,17 @@ class WhatIf:
     """A recording whose updates can be aggregated again.
 
     Raises:
-        ObjectMissingError: the recording has no updates, or its run has not started.
+        ObjectMissingError: the recording has no updates or held-out examples, or its run has not started.
         DataAtSitesError: real users keep the held-out examples, so no other model can be evaluated.
     """
 
     def __init__(self, recording: RecordingContent) -> None:
         started = recorded_start(recording.events)
         self._dataset = RunDataset.model_validate_json(find_object(recording.objects, started.dataset))
+        if started.config.visitors and not started.config.has_held_out:
+            raise ObjectMissingError(
+                "the run has no held-out examples that could measure other models", hint="start a run with --held-out"
+            )
         on_server(self._dataset.held_out)
         if recording.include == "summary":
             raise ObjectMissingError("the recording has no updates", hint=RECORD_AGAIN_HINT)

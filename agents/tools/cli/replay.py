@@ -164,7 +164,7 @@ def replay(
         )
     elif "evaluator" in roles and started.config.real_users:
         console.print("The scores were computed from the sites' sums. Only a site can check its sums.", soft_wrap=True)
-    elif "evaluator" in roles and has.held_out and held_out is None:
+    elif "evaluator" in roles and started.config.has_held_out and held_out is None:
         console.print(
             "The scores were checked against the recorded details. To evaluate the models again, record the run with "
             "--include all.",

@@ -77,13 +77,17 @@ class _HelpersReplay:
     def summary(self) -> str:
         """The privacy that follows from the sums so far, and what a replay cannot check."""
         most, terms = max(self._participations.values(), default=0), self._terms
+        who = "A user"
+        if self._started.config.visitors:
+            # Each place is in one sum. Only a visitor's browser knows how many places it has taken.
+            who, most = "A visitor whose browser keeps to the terms", min(len(self._summed), terms.max_participations)
         epsilon = terms.epsilon_after(most)
         spent = "without noise, so there is no ε" if epsilon is None else f"so ε = {epsilon:g} and δ = {terms.delta:g}"
         if self._started.simulated is not None:
             limit = "Simulated noise, no protection."
         else:
             limit = "The events cannot show that the helpers drew honest noise, or whose keys signed their statements."
-        return f"A user counts in at most {number_of(most, 'sums')}, {spent}. {limit}"
+        return f"{who} counts in at most {number_of(most, 'sums')}, {spent}. {limit}"
 
     def _statement(self, data: HelperJoined) -> list[ComparedValues]:
         self._joined.add(data.helper)

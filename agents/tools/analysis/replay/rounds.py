@@ -140,7 +140,13 @@ class DispatcherReplay:
         """If the dispatcher published this event, repeat its decision from the earlier events."""
         data = stored.event.data
         expected: EventOrReason = data
-        if self._is_own(data):
+        if isinstance(data, RoundFailed) and data.code == "went_back":
+            # Check only the request, because the round's model can arrive while the dispatcher decides.
+            following = self.state.rounds.get(data.round + 1)
+            if not (following and following.started and following.started.base_model):
+                expected = "it failed with went_back, but nobody has asked for an earlier model"
+            outcome.expect(stored, "dispatcher", f"the failure of round {data.round}", expected)
+        elif self._is_own(data):
             expected = self._task(data) if isinstance(data, TaskAssigned) else self._expected(stored, outcome)
             outcome.expect(stored, "dispatcher", f"the event {data.TYPE}", expected)
         elif isinstance(data, RunFinished) and data.final_model is not None:
@@ -255,6 +261,8 @@ class AggregatorReplay:
                 # Older aggregators left out no outliers.
                 state.rejects_outliers &= bool(data.outliers)
                 expected = state.decide(self._driver.time)
+            case RoundFailed(code="went_back"):
+                return data
             case RoundFailed(code=None | "too_few") if aggregation.state.plan is None:
                 # If a round could not be planned, the dispatcher has published round.failed.
                 return data
@@ -359,7 +367,8 @@ class AggregatorReplay:
         expected = expected.model_copy(update={"privacy": data.privacy})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
         compare("the event", data, expected.model_copy(update={"inputs_digest": data.inputs_digest}))
-        if not self._has_updates or data.round < outcome.first_round:
+        is_dropped = aggregation.state.failed is not None and aggregation.state.failed.code == "went_back"
+        if not self._has_updates or data.round < outcome.first_round or is_dropped:
             return expected
         made = without_waiting(self._driver.last_event(aggregation))
         if isinstance(made, ModelPublished):
