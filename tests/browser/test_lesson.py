@@ -21,7 +21,7 @@ from benchmarks.rehearsal.school import FLAG, School, lesson_command, shown
 from benchmarks.rehearsal.steps import rehearse
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.lesson import rounds
-from fedbus.agents.tools.lesson.messages import MAX_PHOTO_BYTES
+from fedbus.agents.tools.lesson.messages import MAX_PHONES, MAX_PHOTO_BYTES
 from fedbus.agents.tools.lesson.service import serve_lessons
 from fedbus.bus.process.tasks import background
 from tests.browser.conftest import launched
@@ -115,6 +115,23 @@ async def check_hanging_socket(teacher: Page, phone: Page) -> None:
         await expect(notice).to_be_hidden()
 
 
+async def check_deadline(teacher: httpx.AsyncClient, phones: list[Page]) -> None:
+    """Check that a round ends whose only phone is ready and never trains."""
+    for page in phones:
+        await page.evaluate(HIDE, True)
+    await wait_for(lambda: is_ready(teacher, 0))
+    seat = await teacher.post("/lesson/join", json={"code": (await teacher.get("/lesson")).json()["code"]})
+    silent = {"Authorization": f"Bearer {seat.json()['token']}"}
+    await teacher.post("/lesson/phone", json={"photos": [1, 1], "is_loaded": True}, headers=silent)
+    await teacher.post("/lesson/orders", json={"type": "train", "training": "once"})
+
+    async def is_repeated() -> bool:
+        await teacher.get("/lesson/phone", headers=silent)
+        return "Only 0 of 1 phones have answered" in (await teacher.get("/lesson")).text
+
+    await wait_for(is_repeated)
+
+
 async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
     browser: Browser, client_page: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -163,6 +180,8 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
         assert len(await changes(client)) == 1
         assert 0 < max(posted) < 200, "a phone posts only its reports"
         await check_refusals(client, awake)
+        monkeypatch.setattr(rounds, "DEADLINE_S", 0.1)
+        await check_deadline(client, school.phones)
 
         (folder,) = tmp_path.glob("fedbus-tmp-lesson-*")
         await school.teacher.get_by_role("navigation").get_by_role("button", name="end").click()
@@ -210,3 +229,22 @@ async def test_a_class_goes_through_all_six_steps(
     # The laptop is gone, and a phone still has the model.
     assert await school.try_photo(school.phones[-1], SHAPES[1]) == SHAPES[1]
     await school.close()
+
+
+@pytest.mark.full
+async def test_the_projector_has_room_for_the_advice_and_for_all_animals(
+    browser: Browser, client_page: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rounds, "ensure_lesson_artifacts", lambda *_: DEFAULT_ARTIFACTS)
+    monkeypatch.setenv("FEDBUS_GATEWAY_STATIC_DIR", str(client_page))
+    fits = "last => last.getBoundingClientRect().bottom <= document.querySelector('footer').offsetTop"
+    school = School(browser, SHAPES[:2], drawn)
+    async with lesson_here() as (link, client):
+        await school.arrive(link)
+        await school.press("Open the lesson")
+        assert await school.teacher.locator(".join .advice").evaluate(fits)
+        code = (await client.get("/lesson")).json()["code"]
+        for count in range(1, MAX_PHONES + 1):
+            await client.post("/lesson/join", json={"code": code})
+            assert await school.teacher.locator(".animals li").nth(count - 1).evaluate(fits), count
+        await school.close()

@@ -35,7 +35,7 @@ from fedbus.bus.schemas.values import Ref
 
 ANIMALS = (
     *("🦦 Otter", "🦊 Fox", "🐼 Panda", "🦉 Owl", "🐯 Tiger", "🐨 Koala", "🐬 Dolphin", "🦡 Badger"),
-    *("🦩 Flamingo", "🦓 Zebra", "🐱 Cat", "🐧 Penguin", "🐝 Bee", "🦎 Gecko", "🦆 Duck", "🦙 Llama"),
+    *("🦩 Flamingo", "🦓 Zebra", "🐈 Cat", "🐧 Penguin", "🐝 Bee", "🦎 Gecko", "🦆 Duck", "🦙 Llama"),
     *("🐴 Horse", "🦚 Peacock", "🐰 Rabbit", "🦈 Shark", "🦋 Butterfly", "🐺 Wolf", "🐙 Octopus", "🦀 Crab"),
     *("🦌 Deer", "🦅 Eagle", "🦒 Giraffe", "🦔 Hedgehog", "🐆 Leopard", "🦘 Kangaroo", "🐸 Frog", "🐹 Hamster"),
     *("🐞 Ladybird", "🦜 Parrot", "🦇 Bat", "🦢 Swan", "🐢 Turtle", "🐻 Bear", "🐊 Crocodile", "🦁 Lion"),

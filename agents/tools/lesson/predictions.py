@@ -31,12 +31,6 @@ class PhotoPredictor:
         self._engine = open_engine(self.manifest, artifact_paths(self.manifest, folder))
         self._lock = threading.Lock()
 
-    @property
-    def image_shape(self) -> tuple[int, int, int]:
-        """Height, width and channels of the images that the model takes."""
-        image = self._input.image
-        return image.height, image.width, image.channels
-
     def features(self, photo: bytes) -> Tensor:
         """Return what the frozen layers compute for an image file. Raise ImageFileError if it is unreadable."""
         image = read_image(io.BytesIO(photo), self._input.image, self._input.resizing)

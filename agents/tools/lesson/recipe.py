@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.encodings import clipped_parts
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas.visitors import VisitorSpec
 from fedbus.agents.core.strategies.krum import MultiKrum
 from fedbus.agents.tools.lesson.messages import MAX_PHOTOS
 
@@ -39,14 +40,16 @@ def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
     """Return the settings of one round. Each step of a phone takes all its photos, and all phones count the same.
 
     Args:
-        phones: the number of phones that get a task.
+        phones: the number of phones that get a place.
         things: the number of things.
         is_defended: average only the half of the updates that are most alike, instead of all.
     """
     config = RunConfig(
         rounds=1,
         users=phones,
-        images_per_user=1,
+        # A router can give the whole class one address.
+        visitors=VisitorSpec(places=phones, per_address=phones),
+        images_per_user=things * MAX_PHOTOS,
         labelling=LabellingSpec(error_rate=0),
         equal_weights=True,
         max_update_norm=_LARGEST_NORM,

@@ -5,20 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import json
-import logging
 import secrets
 import time
 from collections.abc import Sequence
 from pathlib import Path
 
-import numpy as np
-
 from fedbus.agents.core.learning.interfaces import Tensor
-from fedbus.agents.core.schemas.events import ModelPublished, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RoundPlanned, RunFinished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.schemas.visitors import place_name
 from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
 from fedbus.agents.runtime.run_control.run_setup import put_artifacts
 from fedbus.agents.runtime.run_control.run_sources import StoredSources
@@ -30,23 +27,21 @@ from fedbus.agents.tools.lesson.predictions import PhotoPredictor
 from fedbus.agents.tools.lesson.recipe import ignored_users, run_config
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import JSON_TYPE, EventBus, put_document
+from fedbus.bus.interface import EventBus, put_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import Ref
-from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
 
 DEADLINE_S = 10.0
 """Seconds after which a round without its quorum is repeated without the silent phones."""
 GRACE_S = 1.5
 """Seconds for which a round waits for the last phones after its quorum."""
 AGENTS_S = 30.0
-"""Further seconds after which a round is repeated although no agent has ended it."""
+"""Seconds for the agents to plan a round, and again to make its model. After them, the round is repeated."""
 PACE_S = 2.0
 """Seconds from one round to the next while the training goes on, so that the class can follow the curve."""
 BURST_S = 0.05
 """Seconds in which further changes are collected after one. Otherwise each update would rebuild all views."""
-log = logging.getLogger(__name__)
 
 
 class Lesson:
@@ -144,60 +139,65 @@ class Lesson:
 
     async def _round(self, run: str, phones: Sequence[Phone]) -> RoundModel | str:
         """Run one round, and return its model or why it has none."""
-        is_defended = self.room.is_defended
-        config = await self._start(run, phones, is_defended)
-        by_user = {phone.token: phone for phone in phones}
-        changes: list[UpdateSubmitted] = []
-        cheating: list[Cheating] = []
+        is_defended, loop = self.room.is_defended, asyncio.get_running_loop()
+        quorum = quorum_among(phones, is_defended=is_defended)
+        config = await self._start(run, phones, quorum, is_defended)
+        by_user = {place_name(phone.token, 1): phone for phone in phones}
+        updates: dict[int, UpdateSubmitted] = {}
+        cheating: dict[str, Cheating] = {}
+        counted: list[UpdateSubmitted] = []
+        is_planned = False
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(DEADLINE_S + AGENTS_S), self._bus.follow(events_of(run)) as items:
+            async with asyncio.timeout(AGENTS_S) as timeout, self._bus.follow(events_of(run)) as items:
                 async for item in items:
-                    match item.event.data if isinstance(item, Stored) else None:
+                    if not isinstance(item, Stored):
+                        continue
+                    match item.event.data:
+                        case RoundPlanned():
+                            # A round of visitors has no deadline of its own.
+                            is_planned = True
+                            timeout.reschedule(loop.time() + DEADLINE_S)
                         case UpdateSubmitted(user=user) as update:
                             phone = by_user[user]
                             phone.progress, phone.sent = "sent", phone.sent + 1
                             self.room.updates += 1
-                            changes.append(update)
-                            cheating.append(self.room.cheats(phone))
+                            updates[item.sequence], cheating[user] = update, self.room.cheats(phone)
                             self.notify()
-                        case ModelPublished(model=weights, updates=updates):
+                            if len(updates) == quorum:
+                                timeout.reschedule(loop.time() + AGENTS_S)
+                        case RoundClosed(through=through, outliers=outliers):
+                            counted = [each for at, each in updates.items() if at <= through and at not in outliers]
+                        case ModelPublished(model=weights):
                             break
                         case RunFinished(reason=reason):
-                            log.info("a round has no model: %s", reason)
-                            return f"Only {len(changes)} of {len(phones)} phones have answered. The round is repeated."
-            # The dispatcher would wait for an evaluation, but the laptop has no photos of the class.
-            await self._bus.publish(RunFinished(run=run, status="completed", rounds=1, final_model=weights))
-            spec = await self._spec(self._artifacts, weights, len(self.room.things))
-            # Later updates came after the round had closed.
-            norms = {by_user[update.user].token: update.norm or 0.0 for update in changes[:updates]}
-            model = RoundModel(weights, spec, norms, (), worst(cheating[:updates]), is_defended)
-            if is_defended:
-                files = {update.user: await self._bus.objects.get(update.update) for update in changes[:updates]}
-                users = await asyncio.to_thread(ignored_users, config, files, self._predictor.manifest.trainable_count)
-                model.ignored = {by_user[user].token for user in users}
-            return model
+                            return f"The round has no model, and is repeated: {reason}"
+            return RoundModel(
+                weights,
+                await self._spec(self._artifacts, weights, len(self.room.things)),
+                {by_user[each.user].token: each.norm or 0.0 for each in counted},
+                {by_user[user].token for user in await self._ignored(config, counted)} if is_defended else (),
+                worst([cheating[each.user] for each in counted]),
+                is_defended,
+            )
         await cancel_run(self._bus, run)
+        if is_planned and len(updates) < quorum:
+            return f"Only {len(updates)} of {len(phones)} phones have answered. The round is repeated."
         return "The laptop is too busy, and repeats the round. Close other programs."
 
-    async def _start(self, run: str, phones: Sequence[Phone], is_defended: bool) -> RunConfig:
-        """Start a run whose users are the phones. Each has one black stand-in example, so all weigh the same."""
-        objects, things = self._bus.objects, self.room.things
-        image = np.zeros((1, *self._predictor.image_shape), np.uint8)
-        shard = await objects.put(encode_examples(image), media_type=MEDIA_TYPE)
-        truth = json.dumps({phone.token: [0] for phone in phones}).encode()
-        dataset = RunDataset(
-            classes=tuple(map(str, range(len(things)))),
-            users=tuple(UserShard(user=phone.token, shard=shard, holder=phone.token) for phone in phones),
-            held_out=await objects.put(encode_examples(image, np.zeros(1, np.int64)), media_type=MEDIA_TYPE),
-            truth=await objects.put(truth, media_type=JSON_TYPE),
-        )
-        fraction = quorum_among(phones, is_defended=is_defended) / len(phones)
-        quorum = QuorumSpec(fraction=fraction, grace_s=GRACE_S, deadline_s=DEADLINE_S, extensions=0)
-        config = run_config(len(phones), len(things), is_defended=is_defended).model_copy(update={"quorum": quorum})
-        newest = self.room.models[-1].weights
-        sources = StoredSources(await put_document(objects, dataset), self._artifacts, newest, None)
+    async def _start(self, run: str, phones: Sequence[Phone], quorum: int, is_defended: bool) -> RunConfig:
+        """Start a run with a place for each phone, which only its token gets. Return the run's settings."""
+        things, newest = len(self.room.things), self.room.models[-1].weights
+        places = tuple(UserShard(user=phone.token, shard=None, holder=phone.token) for phone in phones)
+        dataset = RunDataset(classes=tuple(map(str, range(things))), users=places, held_out=None)
+        closing = QuorumSpec(fraction=quorum / len(phones), grace_s=GRACE_S)
+        config = run_config(len(phones), things, is_defended=is_defended).model_copy(update={"quorum": closing})
+        sources = StoredSources(await put_document(self._bus.objects, dataset), self._artifacts, newest, None)
         await begin_run(self._bus, run, config, sources, first_round=True)
         return config
+
+    async def _ignored(self, config: RunConfig, updates: Sequence[UpdateSubmitted]) -> set[str]:
+        files = {each.user: await self._bus.objects.get(each.update) for each in updates}
+        return await asyncio.to_thread(ignored_users, config, files, self._predictor.manifest.trainable_count)
 
     @property
     def _artifacts(self) -> Ref:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from pydantic import SecretStr
 
-from fedbus.agents.core.schemas.events import AGGREGATOR, DISPATCHER, LABELLER
+from fedbus.agents.core.schemas.events import AGGREGATOR, DISPATCHER
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.connection import InstanceInfo
@@ -80,7 +80,7 @@ async def _serve(
     on_ready: Callable[[str, Deleted | None], None],
 ) -> int:
     """Serve one lesson until the teacher ends it, and return its port."""
-    agents = (LABELLER, DISPATCHER, AGGREGATOR)
+    agents = (DISPATCHER, AGGREGATOR)
     async with (
         running_system(store, store / "logs", gateway_port=0, agreed=login, agents=agents) as system,
         Bus.connect(system.connection.settings(), name="lesson") as bus,

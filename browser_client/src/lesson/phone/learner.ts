@@ -1,4 +1,4 @@
-/** The phone as a client: a tab that trains on photos for the tasks that are bound to it, and classifies photos. */
+/** The phone as a client: a visitor that fills its place in each round, and classifies photos. */
 import type { GatewayApi } from '../../gateway/api';
 import { bytesOf } from '../../schemas/bytes';
 import { type ImageSpec, Manifest } from '../../schemas/generated/manifest';
@@ -34,6 +34,7 @@ export class Learner extends TabClient {
       skipsMeasuring: true,
       // Only the browser's HTTP cache then keeps anything, and nothing in it comes from a photo of this phone alone.
       cacheBytes: 0,
+      isVisitor: true,
       keepsScreenOn: true,
       makeWorker: (name) =>
         name === 'ticker'

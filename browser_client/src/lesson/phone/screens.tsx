@@ -77,7 +77,7 @@ function Step(props: Props): JSX.Element {
   const { step, animal } = view;
   if (step === 'join') {
     const [picture, name] = animal.split(' ');
-    return <Hero mark={picture!} title={`You are ${name}.`} text={`We start together. ${STAY_AWAKE}`} />;
+    return <Hero mark={picture!} title={`You are ${name}.`} text={`Look at the front. ${STAY_AWAKE}`} />;
   }
   const fewest = Math.min(...phone.counts);
   const cards = view.things.map((thing, at) => <Thing key={thing} {...props} thing={thing} at={at} />);

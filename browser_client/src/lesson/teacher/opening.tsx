@@ -134,7 +134,7 @@ export function Join({ view }: Lesson): JSX.Element {
             </p>
           </>
         ) : (
-          <ul class="animals" aria-label="Phones" data-many={phones.length > 18}>
+          <ul class="animals" aria-label="Phones" data-many={phones.length > 12}>
             {phones.map(({ animal, state }) => (
               <li key={animal} data-away={state === 'away'}>
                 {animal}

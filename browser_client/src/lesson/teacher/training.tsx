@@ -134,9 +134,9 @@ function Changes({ view }: Lesson): JSX.Element {
   return (
     <section class="card changes" aria-label="Sizes of the changes">
       <p>
-        <b>Size of each change.</b>{' '}
+        <b>The changes.</b>{' '}
         {middle > 0 ? `Largest: ${(largest / middle).toFixed(1)} × the middle one` : 'Train a round first.'}
-        {ignored.length > 0 && `. Grey: ${ignored.length} ignored.`}
+        {ignored.length > 0 && '. Grey: ignored'}
       </p>
       <div>
         {changes.map((size, at) => (
