@@ -379,7 +379,7 @@ async def element() -> None:
 
         async def upload(card: str, folder: str, count: int) -> None:
             async with page.expect_file_chooser() as chooser:
-                await page.get_by_role("group", name=card).get_by_text("Upload").click()
+                await page.get_by_role("group", name=card).get_by_text("Choose").click()
             await (await chooser.value).set_files(sorted((fedbus.folder / "pictures" / folder).iterdir())[:count])
 
         await page.get_by_role("button", name="Take part").click()

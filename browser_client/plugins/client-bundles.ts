@@ -12,6 +12,7 @@ const BUNDLES = {
   'client-element.js': 'package/element.ts',
   'client-run.js': 'package/visit.ts',
   'client-sw.js': 'package/service_worker.ts',
+  'client-visitor.js': 'package/visitor/visitor.ts',
   'client-worker.js': 'package/worker/main.ts',
 };
 

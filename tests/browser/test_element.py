@@ -72,7 +72,7 @@ def card(page: Page, name: str) -> Locator:
 
 async def upload(page: Page, name: str, files: list[FilePayload]) -> None:
     async with page.expect_file_chooser() as chooser:
-        await button(card(page, name), "Upload").click()
+        await card(page, name).get_by_role("button", name="Choose").click()
     await (await chooser.value).set_files(files)
 
 

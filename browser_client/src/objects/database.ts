@@ -15,3 +15,17 @@ export function completion(transaction: IDBTransaction): Promise<void> {
     transaction.onabort = () => reject(transaction.error ?? new Error('the browser gives no reason'));
   });
 }
+
+/** Run `work` in one transaction of a database with one store. Resolve once the changes are on the disk. */
+export async function inStore<T>(name: string, store: string, work: (store: IDBObjectStore) => Promise<T>): Promise<T> {
+  const request = indexedDB.open(name, 1);
+  request.onupgradeneeded = () => request.result.createObjectStore(store);
+  const database = await resultOf(request);
+  try {
+    const change = database.transaction(store, 'readwrite', { durability: 'strict' });
+    const [result] = await Promise.all([work(change.objectStore(store)), completion(change)]);
+    return result;
+  } finally {
+    database.close();
+  }
+}

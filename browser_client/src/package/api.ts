@@ -11,7 +11,9 @@ export interface Env {
 }
 
 /** An image file, `<img>`, `<canvas>`, the current frame of a `<video>`, or `ImageData`. It is resized for the model. */
-export type Example = ImageBitmapSource | ArrayLike<number> | string;
+export type Example = ImageBitmapSource | ArrayLike<number> | string | Row;
+/** The cells of a row by the names of their columns, for a run on a table. */
+export type Row = Readonly<Record<string, string | number | boolean | null>>;
 /** Images, vectors or texts, such as an array or a `FileList`. A model takes one of the three. */
 export type Examples = Iterable<Example> | ArrayLike<Example>;
 /** For each example a class name or index. For a model that estimates a quantity, the number itself. */
@@ -64,6 +66,8 @@ export interface LoadOptions {
   signal?: AbortSignal;
 }
 
+export interface SharedOptions extends Omit<LoadOptions, 'classes'>, Pick<ClientOptions, 'token'> {}
+
 export interface CallOptions {
   /** Receives the number of examples that have passed through the model, or before training through its frozen layers. */
   onProgress?: (examples: Progress) => void;
@@ -104,6 +108,44 @@ export interface About {
   readonly threads: number;
   /** Why the model has this engine and this number of threads. */
   readonly reason: string;
+  /** For a shared model, the round that has made its weights. It is 0 before the first. */
+  readonly round?: number;
+  /** For the shared model of a table, the cells of a row. */
+  readonly columns?: readonly Field[];
+}
+
+/** A column of a table, as a form asks for it. */
+export interface Field {
+  readonly name: string;
+  readonly type: 'number' | 'date' | 'category' | 'yes-no';
+  readonly required: boolean;
+  readonly choices: readonly string[];
+  readonly unit: string;
+}
+
+/** An example that the browser keeps for a run with visitors. */
+export interface KeptExample {
+  readonly id: string;
+  /** An image is a small copy. */
+  readonly example: Blob | ArrayLike<number> | string | Row;
+  /** The name of the class, or the quantity. */
+  readonly label: string | number;
+  /** True once the gateway has accepted an update with it. */
+  readonly counted: boolean;
+}
+
+/** What a page shows in a run with visitors. */
+export interface VisitorState {
+  /** What has become of the examples, in words for the visitor. It may be empty. */
+  readonly text: string;
+  /** The oldest first. */
+  readonly examples: readonly KeptExample[];
+  /** The number of visitors for whom the round is waiting. */
+  readonly missing: number;
+  /** The round that has made the newest model. */
+  readonly model: number;
+  /** False if further examples cannot count: the run is over, or its protection allows this browser no more. */
+  readonly open: boolean;
 }
 
 /** What the visitor is asked to agree to. */
@@ -117,7 +159,7 @@ export interface Offer {
   readonly sends: readonly string[];
   /** What is not protected: what other visitors can read, and in a protected run what its masks do not hide. */
   readonly unprotected: readonly string[];
-  /** One paragraph that says what happens. */
+  /** What happens, as plain text. It may have line breaks. */
   readonly text: string;
 }
 
@@ -154,6 +196,8 @@ export interface StateWith<Problem> {
   /** The number of updates that the gateway has accepted from this client. */
   readonly updates: number;
   readonly engine: string;
+  /** Null unless the run has visitors. */
+  readonly visitor: VisitorState | null;
   /** Why the client has failed. In other phases, a problem in spite of which it continues. */
   readonly error: Problem | null;
 }

@@ -1,5 +1,5 @@
 /** Calls the methods of an object in the package's worker, with progress and cancellation. */
-import type { About, Examples, Labels } from './api';
+import type { About, Examples, Labels, Row } from './api';
 import { watchPolicy } from './content_policy';
 import { makeWorker, workerMissing } from './env';
 import { FedbusError } from './errors';
@@ -112,6 +112,7 @@ export async function sendable(examples: Examples): Promise<SentExample[]> {
   const copies = listOf(examples, 'examples').map(async (example, index) => {
     // A copy also replaces the proxies of Vue and others, which a worker cannot receive.
     if (Array.isArray(example) || ArrayBuffer.isView(example)) return (example as number[]).slice();
+    if (Object.prototype.toString.call(example) === '[object Object]') return { ...(example as Row) };
     if (!(example instanceof EventTarget)) return example as SentExample;
     try {
       if (example instanceof HTMLImageElement && !example.complete) await example.decode();

@@ -1,4 +1,5 @@
-/** A model that predicts and trains in this page, without a server. */
+/** A model that predicts and trains in this page. It comes from files, or from a run. */
+import type { SharedModel } from '../schemas/generated/gateway';
 import type {
   About,
   CallOptions,
@@ -10,15 +11,19 @@ import type {
   LoadOptions,
   Prediction,
   PredictOptions,
+  SharedOptions,
 } from './api';
 import { labelled, sendable, WorkerCalls } from './calls';
 import { engineSettings, reachableUrl } from './env';
 import { FedbusError } from './errors';
+import { Gateway, onlyRun } from './offer';
 import type { Source } from './worker/messages';
 
 /** A model that `fedbus artifacts build` has written. It runs in a worker, and its calls wait for each other. */
 export class Model {
   readonly #calls: WorkerCalls;
+  /** Asks the gateway of a shared model for its newest version. */
+  #newest: (() => Promise<SharedModel>) | null = null;
 
   private constructor(calls: unknown) {
     if (!(calls instanceof WorkerCalls)) throw new FedbusError('options', 'write `await Model.load(…)`');
@@ -27,9 +32,22 @@ export class Model {
 
   /** Load the address of a folder or ZIP file, a ZIP file itself, or the files of a folder. Each file is verified. */
   static async load(source: string | URL | Blob | Iterable<File>, options: LoadOptions = {}): Promise<Model> {
+    return Model.#open(engineSettings(options.device), sourceOf(source), options);
+  }
+
+  /** Load the newest model of the token's run. This only downloads, so it needs no consent. */
+  static async shared(address: string | URL, { token, ...options }: SharedOptions = {}): Promise<Model> {
     const settings = engineSettings(options.device);
+    const gateway = Gateway.at(address, token);
+    const { run } = onlyRun(await gateway.survey());
+    const shared = await gateway.model(run);
+    const model = await Model.#open(settings, { ...(await gateway.sourceOf(run, shared.artifacts)), shared }, options);
+    model.#newest = () => gateway.model(run);
+    return model;
+  }
+
+  static async #open(settings: ReturnType<typeof engineSettings>, sent: Source, options: LoadOptions): Promise<Model> {
     const { classes } = options;
-    const sent = sourceOf(source);
     const calls = new WorkerCalls([...Object.values(settings.renamed!), ...(typeof sent === 'string' ? [sent] : [])]);
     try {
       await calls.call('load', { source: sent, classes: classes?.slice?.() ?? classes, settings }, options);
@@ -43,6 +61,12 @@ export class Model {
   /** What the model takes and returns, and which engine runs it and why. The engine changes if it fails. */
   get about(): About {
     return this.#calls.about;
+  }
+
+  /** Download the trained weights of a shared model if its run has other ones now. Return whether it had. */
+  async update(): Promise<boolean> {
+    if (this.#newest === null) throw new FedbusError('options', 'only a model of `Model.shared` has new versions');
+    return this.#calls.call('update', this.#newest());
   }
 
   /** Return the most probable classes of each example, the best first. */

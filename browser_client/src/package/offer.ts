@@ -4,17 +4,32 @@ import { authorizedFetch } from '../objects/requests';
 import { type Offer as RunOffer, offerOf, readStatement } from '../privacy/offer';
 import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';
 import { explain } from '../privacy/wording';
-import { type Check, type Checked, flag, list, named, optional, record, text, withDefault } from '../schemas/checks';
+import {
+  anything,
+  type Check,
+  type Checked,
+  flag,
+  list,
+  named,
+  optional,
+  record,
+  text,
+  withDefault,
+} from '../schemas/checks';
 import { PROTOCOL_VERSION, STEP } from '../schemas/generated/constants';
-import { ClientInfo } from '../schemas/generated/gateway';
+import { ClientInfo, SharedModel } from '../schemas/generated/gateway';
 import { Ref, SignedStatement } from '../schemas/generated/protocol';
+import { gatewayBase } from '../tab/settings';
 import type { Offer } from './api';
+import { reachableUrl } from './env';
 import { FedbusError } from './errors';
+import type { RunSource } from './worker/messages';
 
 /** Milliseconds for a request. The browser may first ask the visitor for access to the local network. */
 const TIMEOUT_MS = 30_000;
 /** A page's token is public, and it opens the run's models and events. */
-const OTHER_VISITORS = 'Other visitors can download the model, and read what your device reports beside its update.';
+const OTHER_VISITORS =
+  'Other visitors can download the model, and read when your device trained. Unless the run is protected, they also see on how many examples.';
 /** The fields of a run in the gateway's list that a client needs. */
 const RunLine = record({
   run: text(),
@@ -22,15 +37,20 @@ const RunLine = record({
   helpers: optional(named(optional(SignedStatement))),
   artifacts: optional(Ref),
   is_at_sites: optional(flag),
+  has_visitors: optional(flag),
+  started_at: withDefault(text(), ''),
 });
-type RunLine = Checked<typeof RunLine>;
+export type RunLine = Checked<typeof RunLine>;
 /** The part of a manifest that gives the size of the download. */
 const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
 
 /** The state of a gateway, as far as a token opens it. */
 export interface Survey {
   readonly info: ClientInfo;
+  /** The runs that the page can train. One with visitors must be the only open run. */
   readonly open: readonly RunLine[];
+  /** The only open run, or else the only run. */
+  readonly only: RunLine | undefined;
   /** True if the token is for one run. */
   readonly isForOneRun: boolean;
   /** True if that run is over. */
@@ -57,6 +77,28 @@ export class Gateway {
     readonly token: string,
   ) {}
 
+  /** Return the gateway at a page's address. Throws FedbusError if the page cannot reach it. */
+  static at(address: string | URL, token?: string): Gateway {
+    // A browser would take a bare host name for a path of this site.
+    if (!/^((http|ws)s?:\/\/|[./])/i.test(String(address))) {
+      throw new FedbusError('options', `the gateway's address "${address}" must begin with https:// or http://`);
+    }
+    const url = reachableUrl(address);
+    return new Gateway(gatewayBase(url.href, url), token?.trim() ?? '');
+  }
+
+  model(run: string): Promise<SharedModel> {
+    return this.#get(`runs/${run}/model`, SharedModel);
+  }
+
+  /** Return what a worker needs to read a run's model, and to convert examples for it. */
+  async sourceOf(run: string, artifacts: Ref): Promise<RunSource> {
+    const [table, scaling] = await Promise.all(
+      ['schema', 'standardisation'].map((part) => this.#get(`runs/${run}/${part}`, anything)),
+    );
+    return { url: this.url, token: this.token, run, artifacts, dataset: { table, scaling } };
+  }
+
   /** Return the state of the gateway. Throws FedbusError if this page cannot train for it. */
   async survey(): Promise<Survey> {
     // Whatever answers at a wrong address does not get the token.
@@ -73,10 +115,12 @@ export class Gateway {
     return { info, isForOneRun: run !== null, ...(await this.runs(run !== null)) };
   }
 
-  async runs(isForOneRun: boolean): Promise<Pick<Survey, 'open' | 'isOver'>> {
+  async runs(isForOneRun: boolean): Promise<Pick<Survey, 'open' | 'only' | 'isOver'>> {
     const lines = await this.#get('runs', list(RunLine));
-    const open = lines.filter((line) => isOpen(line) && !line.is_at_sites);
-    return { open, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
+    const unfinished = lines.filter(isOpen);
+    const [first, second] = unfinished.length > 0 ? unfinished : lines;
+    const open = unfinished.filter((line) => !line.is_at_sites && !(line.has_visitors && second));
+    return { open, only: second ? undefined : first, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
   }
 
   /**
@@ -118,7 +162,8 @@ export class Gateway {
     });
     const bytes = (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
     const size = bytes > 0 ? ` (${bytes < 1e6 ? 'less than 1' : Math.round(bytes / 1e6)} MB)` : '';
-    return `It downloads a training engine (4 to 11 MB), the model${size}, and the examples of each task.`;
+    const more = open[0]?.has_visitors ? 'what it learns in each round' : 'the examples of each task';
+    return `It downloads a training engine (4 to 11 MB), the model${size}, and ${more}.`;
   }
 
   #get<T>(path: string, check: Check<T>, token = this.token): Promise<T> {
@@ -137,6 +182,14 @@ export class Gateway {
     if (code === 'host') throw new FedbusError(code, message, 'Or give the IP address of the gateway.');
     throw new FedbusError('unreachable', `no gateway that serves client.js answers at ${this.url}`);
   }
+}
+
+/** Return the run that a token means. Throws FedbusError if there is none, or several. */
+export function onlyRun({ only, isForOneRun }: Survey): RunLine {
+  if (only) return only;
+  throw isForOneRun
+    ? new FedbusError('no_run', "the token's run does not exist")
+    : new FedbusError('token', 'this needs a token for one run');
 }
 
 function termsOrThrow(offer: RunOffer, run: string, isOwn: boolean): Terms | null {

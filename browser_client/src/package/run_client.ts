@@ -1,15 +1,16 @@
 /** This page as a client of a gateway: asks for consent, and then trains as the dashboard does. */
 import { sleep } from '../objects/requests';
 import { NAME } from '../schemas/generated/constants';
-import { gatewayBase } from '../tab/settings';
-import type { ClientOptions, Examples, Labels, Phase, StateWith } from './api';
+import type { ClientOptions, Examples, Labels, Offer, Phase, StateWith } from './api';
 import { labelled, WorkerCalls } from './calls';
 import { watchPolicy } from './content_policy';
-import { engineSettings, fileMissing, makeWorker, reachableUrl } from './env';
+import { engineSettings, fileMissing, makeWorker } from './env';
 import { FedbusError } from './errors';
-import { type Agreement, Gateway, type OwnKind } from './offer';
+import { type Agreement, Gateway, onlyRun, type OwnKind, type RunLine, type Survey } from './offer';
 import type { Visit, VisitState } from './visit';
-import type { Converted } from './worker/messages';
+import type { Visitor } from './visitor/visitor';
+import type { ConvertRequest } from './worker/local_model';
+import type { Converted, Labelled } from './worker/messages';
 
 export type ClientState = StateWith<FedbusError>;
 
@@ -25,6 +26,7 @@ const IDLE: ClientState = {
   own: false,
   updates: 0,
   engine: '',
+  visitor: null,
   error: null,
 };
 /** Milliseconds between two polls while a run waits for its helpers. */
@@ -39,6 +41,8 @@ export class Client {
   /** Lasts from `start` to `stop` or a failure. */
   #session: AbortController | null = null;
   #tab: Visit | null = null;
+  /** Does the work in a run with visitors. */
+  #visitor: Visitor | null = null;
   #own: Own | null = null;
   #conversions: Promise<unknown> = Promise.resolve();
   /** The latest agreement of the visitor. */
@@ -93,25 +97,88 @@ export class Client {
    * A visitor who has agreed to less is asked again. Empty lists end this, and abandon the task in training.
    */
   async use(examples: Examples, labels: Labels): Promise<void> {
-    const { renamed } = engineSettings();
-    const done = Promise.all([labelled(examples, labels), this.#conversions]).then(async ([sent]) => {
+    return this.#inTurn(examples, labels, async (sent) => {
       let own = null;
       if (sent.examples.length > 0) {
         const gateway = this.#gateway();
         const [line, other] = (await gateway.survey()).open;
         if (other !== undefined) throw new FedbusError('token', 'own examples need a token for one run');
         if (!line?.artifacts) throw new FedbusError('no_run', 'own examples need an open run');
-        const { url, token } = gateway;
-        const calls = new WorkerCalls([url, ...Object.values(renamed!)]);
-        const converted = calls.call('convert', { ...sent, url, token, artifacts: line.artifacts });
-        own = { ...(await converted.finally(() => calls.close())), run: line.run };
+        if (line.has_visitors) throw new FedbusError('options', `the run ${line.run} has visitors`, 'Call `add`.');
+        own = { ...(await this.#convert('convert', sent, line)), run: line.run };
         // This throws if the run is too weak for own examples.
         await gateway.agreement([line], own);
       }
       this.#replaceOwn(own);
     });
+  }
+
+  /**
+   * Give examples to a run with visitors: ask for consent, keep them in the browser, and start to train. Return false
+   * if the visitor declines.
+   */
+  async add(examples: Examples, labels: Labels): Promise<boolean> {
+    return this.#inTurn(examples, labels, async (sent) => {
+      const survey = await this.#gateway().survey();
+      const visitor = await this.#visitorOf(survey);
+      if (survey.isOver) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
+      const { noun, each } = await this.#convert('convertEach', sent, onlyRun(survey));
+      if (!(await visitor.add(noun, each))) return false;
+      // A client that has started before the run is waiting for tasks with the server's examples.
+      if (this.#tab !== null) this.stop();
+      this.start();
+      return true;
+    });
+  }
+
+  /** Delete the kept example with this id, or all. The visitor's name and consent are deleted with the last one. */
+  async forget(id?: string): Promise<void> {
+    return (this.#visitor ?? (await this.#visitorOf(await this.#gateway().survey()))).forget(id);
+  }
+
+  /** Copy examples now, and pass them to `work` after those of all earlier calls. */
+  #inTurn<T>(examples: Examples, labels: Labels, work: (sent: Labelled) => Promise<T>): Promise<T> {
+    // This throws outside of a web page.
+    engineSettings();
+    const done = Promise.all([labelled(examples, labels), this.#conversions]).then(([sent]) => work(sent));
     this.#conversions = Promise.allSettled([this.#conversions, done]).then(() => undefined);
     return done;
+  }
+
+  async #convert<M extends 'convert' | 'convertEach'>(method: M, sent: Labelled, { run, artifacts }: RunLine) {
+    const { renamed, cacheBytes } = engineSettings();
+    const source = await this.#gateway().sourceOf(run, artifacts!);
+    const calls = new WorkerCalls([source.url, ...Object.values(renamed!)]);
+    return calls
+      .call(method, { ...sent, source, cacheBytes } satisfies ConvertRequest as never)
+      .finally(() => calls.close());
+  }
+
+  async #visitorOf(survey: Survey): Promise<Visitor> {
+    const { run, has_visitors } = onlyRun(survey);
+    if (!has_visitors) {
+      throw new FedbusError('options', `the run ${run} has no visitors`, 'Start it with `--visitors`, or call `use`.');
+    }
+    if (this.#visitor !== null) return this.#visitor;
+    const { Visitor } = await import('./visitor/visitor').catch(() => Promise.reject(fileMissing('client-visitor.js')));
+    const owner = {
+      gateway: this.#gateway(),
+      settings: { ...engineSettings(this.#options.device), makeWorker },
+      options: this.#options,
+      ask: this.#ask.bind(this),
+      show: this.#show.bind(this),
+      fail: this.#fail.bind(this),
+    };
+    const model = await owner.gateway.model(run);
+    return (this.#visitor ??= new Visitor(owner, survey, model));
+  }
+
+  async #ask(offer: Offer): Promise<boolean> {
+    try {
+      return (await this.#options.consent(offer)) === true;
+    } catch (error) {
+      throw new FedbusError('options', `\`consent\` failed: ${String(error)}`);
+    }
   }
 
   #replaceOwn(own: Own | null): void {
@@ -126,12 +193,7 @@ export class Client {
   }
 
   #gateway(): Gateway {
-    // A browser would take a bare host name for a path of this site.
-    if (!/^((http|ws)s?:\/\/|[./])/i.test(String(this.#address))) {
-      throw new FedbusError('options', `the gateway's address "${this.#address}" must begin with https:// or http://`);
-    }
-    const url = reachableUrl(this.#address);
-    return new Gateway(gatewayBase(url.href, url), this.#options.token?.trim() ?? '');
+    return Gateway.at(this.#address, this.#options.token);
   }
 
   async #begin(settings: ReturnType<typeof engineSettings>, signal: AbortSignal): Promise<void> {
@@ -147,6 +209,7 @@ export class Client {
       await within(this.#conversions);
       const own = this.#own;
       const survey = await within(gateway.survey());
+      if (survey.only?.has_visitors) return (await within(this.#visitorOf(survey))).start(signal);
       if (survey.isOver) return this.#end('finished');
       const agreement = await within(gateway.agreement(survey.open, own));
       if (agreement === null) {
@@ -157,10 +220,7 @@ export class Client {
       if (own !== this.#own) continue;
       if (this.#agreed === null || !covers(this.#agreed, agreement)) {
         this.#set({ phase: 'asking' });
-        const answer = (async () => this.#options.consent(agreement.offer))().catch((error: unknown) => {
-          throw new FedbusError('options', `\`consent\` failed: ${String(error)}`);
-        });
-        if ((await within(answer)) !== true) return this.#end('declined');
+        if (!(await within(this.#ask(agreement.offer)))) return this.#end('declined');
         this.#agreed = agreement;
       }
       this.#set({ phase: 'connecting' });
@@ -176,11 +236,12 @@ export class Client {
     }
   }
 
-  #show({ error: problem, ...state }: VisitState): void {
+  #show({ error: problem = this.#state.error, ...state }: Partial<VisitState>): void {
     const found = problem && new FedbusError(problem.code, problem.message, problem.hint);
     const error = found?.message === this.#state.error?.message ? this.#state.error : found;
     if (state.phase === 'failed') this.#fail(error);
     else this.#set({ ...state, error });
+    if (state.phase === 'finished') this.#end('finished');
   }
 
   #fail(error: unknown): void {

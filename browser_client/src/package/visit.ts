@@ -1,4 +1,4 @@
-/** A page that trains for a gateway, from the visitor's consent to the end. The package loads it only after consent. */
+/** A page that trains for a gateway, from the visitor's consent to the end. The package loads it on demand. */
 import { sleep } from '../objects/requests';
 import { TabClient, type TabOptions } from '../tab/tab_client';
 import type { ClientOptions, StateWith } from './api';
@@ -25,10 +25,10 @@ const HINTS: Readonly<Record<string, string>> = {
 /** The rounds that have used own examples, by gateway and run. A new visit must not use them again in these. */
 const usedRounds = new Map<string, readonly number[]>();
 
-type Settings = Pick<TabOptions, 'engine' | 'wasmFolder' | 'renamed' | 'threads' | 'makeWorker'>;
+export type Settings = Pick<TabOptions, 'isVisitor' | 'engine' | 'wasmFolder' | 'renamed' | 'threads' | 'makeWorker'>;
 
 /** Return a name with 64 random bits. Whoever guesses it can replace the client, because the token is public. */
-const secretName = (): string => `page-${crypto.getRandomValues(new BigUint64Array(1))[0]!.toString(36)}`;
+export const secretName = (): string => `page-${crypto.getRandomValues(new BigUint64Array(1))[0]!.toString(36)}`;
 
 export class Visit extends TabClient {
   readonly #gateway: string;
@@ -41,7 +41,7 @@ export class Visit extends TabClient {
     gateway: Gateway,
     survey: Survey,
     updates: number,
-    { onState, onOver }: { onState: (state: VisitState) => void; onOver: () => void },
+    { onState, onOver }: { onState: (state: VisitState) => void; onOver?: () => void },
   ) {
     super({
       ...settings,
@@ -57,7 +57,7 @@ export class Visit extends TabClient {
       },
     });
     this.#gateway = gateway.url;
-    if (survey.isForOneRun) void this.#awaitEndOfRun(gateway, onOver);
+    if (survey.isForOneRun && onOver) void this.#awaitEndOfRun(gateway, onOver);
     void this.#missingFile(settings).then((url) => {
       if (url === undefined || this.#hasEnded) return;
       onState({ phase: 'failed', error: { code: 'files', message: `${url} is missing`, hint: undefined } });

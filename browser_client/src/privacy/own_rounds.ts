@@ -5,7 +5,7 @@
  * The rounds are in IndexedDB, whose transactions take turns across tabs. Two tabs can both read an old value from
  * localStorage.
  */
-import { completion, resultOf } from '../objects/database';
+import { inStore, resultOf } from '../objects/database';
 import type { Terms } from './policy';
 
 const DATABASE = 'fedbus-own-rounds';
@@ -24,24 +24,21 @@ export function decideClaim(used: readonly number[], round: number, terms: Terms
 }
 
 /** Decide on a round, and record it on the disk if it is granted. Rejects if the browser cannot store it. */
-export async function claimRound(round: number, terms: Terms): Promise<Claim> {
-  const request = indexedDB.open(DATABASE, 1);
-  request.onupgradeneeded = () => request.result.createObjectStore(ROUNDS);
-  const database = await resultOf(request);
-  try {
-    const change = database.transaction(ROUNDS, 'readwrite', { durability: 'strict' });
-    const [claim] = await Promise.all([record(change.objectStore(ROUNDS), round, terms), completion(change)]);
+export function claimRound(round: number, terms: Terms): Promise<Claim> {
+  return inStore(DATABASE, ROUNDS, async (rounds) => {
+    const used = await read(rounds, terms);
+    const claim = decideClaim(used, round, terms);
+    if (claim === 'granted') rounds.put([...used, round], keyOf(terms));
     return claim;
-  } finally {
-    database.close();
-  }
+  });
 }
 
-async function record(rounds: IDBObjectStore, round: number, terms: Terms): Promise<Claim> {
-  // A later run with the same name has new seal keys.
-  const key = terms.helpers.map(({ sealKey }) => sealKey).sort();
-  const used = (await resultOf<number[] | undefined>(rounds.get(key))) ?? [];
-  const claim = decideClaim(used, round, terms);
-  if (claim === 'granted') rounds.put([...used, round], key);
-  return claim;
-}
+/** Return the rounds that were granted. Rejects if the browser has no storage. */
+export const usedRounds = (terms: Terms): Promise<number[]> =>
+  inStore(DATABASE, ROUNDS, (rounds) => read(rounds, terms));
+
+/** A later run with the same name has new seal keys. */
+const keyOf = ({ helpers }: Terms): string[] => helpers.map(({ sealKey }) => sealKey).sort();
+
+const read = async (rounds: IDBObjectStore, terms: Terms): Promise<number[]> =>
+  (await resultOf<number[] | undefined>(rounds.get(keyOf(terms)))) ?? [];

@@ -57,7 +57,9 @@ function plainRun(own: string | null): Wording {
       own === null
         ? 'The tab trains on examples from the server, and uses none of your files for that.'
         : ownExamples(own),
-      `Updates are not masked: ${PLAIN_RUN_WARNING}.`,
+      `What the tab learns is sent as an update, a change to the model. It is not hidden: ${PLAIN_RUN_WARNING}.`,
+      `The server also gets ${own === null ? '' : `the number of your ${own} that were trained on, `}this tab's name, ` +
+        "your network address, and your device's speed and timings.",
     ],
     sent: [
       "your update: the change of the model's weights",
@@ -105,8 +107,8 @@ function protectedRun(terms: Terms, { pins }: Policy, own: string | null): Wordi
 }
 
 const ownExamples = (own: string): string =>
-  `Your ${own} and their labels stay in this browser. At most once per round, the tab trains on them in place of one ` +
-  "simulated user's examples, and sends the update.";
+  `Your ${own} and their labels stay in this browser. At most once per round, the tab trains on them and sends the change ` +
+  'to the model. For the rest of the round, it trains on examples from the server.';
 
 /** Return the least that a person must know before the tab trains on their examples. `explain` has the rest. */
 export const ownRisk = (terms: Terms | null, own: string): string =>
@@ -134,17 +136,18 @@ function promises(terms: Terms, own: string | null): readonly string[] {
   ];
 }
 
-function aboutNoise(terms: Terms, own: string | null): string {
+/** Return what the noise promises. `updates` is the reader's word for them. */
+export function aboutNoise(terms: Terms, own: string | null, updates = 'updates'): string {
   const { noise, max_participations } = terms;
   if (noise === 0) {
     return 'This run adds no noise. Examples can be rebuilt from a sum, and your update from the difference of two sums.';
   }
-  // Own examples replace those of a simulated user, so the alternative to their update is another update.
+  // Own examples replace those of a simulated user or of another visitor, so the alternative to their update is another update.
   const epsilon = epsilonOf(terms, own === null ? 1 : 2);
   const compared = `δ = ${DEFAULT_DELTA}, compared with ${own === null ? 'updates of zeros' : `other ${own}`}`;
   if (epsilon <= LARGEST_USEFUL_EPSILON) {
     const figures = `ε = ${epsilon} for the whole run, ${compared}`;
-    return `The noise limits what the models reveal about your updates (${figures}). A smaller ε is more private.`;
+    return `The noise limits what the models reveal about your ${updates} (${figures}). A smaller ε is more private.`;
   }
   const weak = `too weak for a formal promise (ε = ${Math.ceil(epsilon)}, ${compared}).`;
   // An operator can repeat one model in all rounds, and average their noise.

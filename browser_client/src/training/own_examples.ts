@@ -37,7 +37,7 @@ export interface Verdicts {
 }
 
 /** Add the new examples to a visitor's totals. Only an example's first prediction counts as right or wrong. */
-export function withVerdicts(metrics: UpdateMetrics, { labels, verdicts }: OwnExamples): UpdateMetrics {
+export function withVerdicts(metrics: UpdateMetrics, { labels, verdicts }: OwnExamples, kind: string): UpdateMetrics {
   if (verdicts === undefined) return metrics;
   const wrong = verdicts.wasWrong.map((was, at) => was ?? metrics.predictions[at] !== labels[at]);
   const added = wrong.filter((_, at) => verdicts.wasWrong[at] === null);
@@ -45,7 +45,8 @@ export function withVerdicts(metrics: UpdateMetrics, { labels, verdicts }: OwnEx
     ...metrics,
     mismatched_images: wrong.filter(Boolean).length,
     judged: verdicts.judged + added.length,
-    corrected: verdicts.corrected + added.filter(Boolean).length,
+    // An estimate is neither right nor wrong.
+    corrected: kind === 'regression' ? 0 : verdicts.corrected + added.filter(Boolean).length,
   };
 }
 

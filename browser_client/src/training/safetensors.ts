@@ -57,6 +57,28 @@ export const writeVectors = ({ count, size, data }: Rows<Float32Array>): Uint8Ar
 export const writeTokens = ({ count, size, data }: Rows<Int32Array>): Uint8Array<ArrayBuffer> =>
   writeTensor('tokens', 'I32', [count, size], data);
 
+/** Return the tensor of a shard that this module has written. */
+function onlyTensor(shard: Uint8Array<ArrayBuffer>) {
+  const { entries, size } = readHeader(shard, 'shard');
+  const [name, entry] = Object.entries(entries)[0]!;
+  return { name, ...(entry as { dtype: DataType; shape: [number, ...number[]] }), data: shard.subarray(size) };
+}
+
+/** Return a shard for each example of a shard. */
+export function splitShard(shard: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer>[] {
+  const { name, dtype, shape, data } = onlyTensor(shard);
+  const size = data.length / shape[0];
+  const part = (at: number): Uint8Array => data.subarray(at * size, (at + 1) * size);
+  return Array.from({ length: shape[0] }, (_, at) => writeTensor(name, dtype, [1, ...shape.slice(1)], part(at)));
+}
+
+/** Join results of `splitShard` for the same model. */
+export function joinShards(shards: readonly Uint8Array<ArrayBuffer>[]): Uint8Array<ArrayBuffer> {
+  const { name, dtype, shape } = onlyTensor(shards[0]!);
+  const data = bytesOf(shards.map((shard) => onlyTensor(shard).data));
+  return writeTensor(name, dtype, [shards.length, ...shape.slice(1)], data);
+}
+
 function writeTensor(name: string, dtype: DataType, shape: number[], data: ArrayBufferView): Uint8Array<ArrayBuffer> {
   return writeFile({ [name]: { dtype, shape, data_offsets: [0, data.byteLength] } }, data);
 }

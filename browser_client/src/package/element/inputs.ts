@@ -1,6 +1,6 @@
 /** The fields in which a visitor gives examples: pictures from files or the camera, and lines of text or numbers. */
 import { drawCentre } from '../../training/shrink';
-import { type About, type Example, FedbusError } from '../client';
+import { type About, type Example, FedbusError, type Field } from '../client';
 import { button, counted, h } from './view';
 
 /** Pixels of a thumbnail's side, enough for a screen with double density. */
@@ -51,11 +51,13 @@ export class Camera {
       } catch {
         if (signal.aborted) return;
         session.abort();
-        this.onError(new FedbusError('camera', 'the camera is not available', 'Allow it for this page, or upload.'));
+        this.onError(
+          new FedbusError('camera', 'the camera is not available', 'Allow it for this page, or choose photos.'),
+        );
       }
     };
     const node = button('Camera', toggle, 'camera');
-    // Only secure pages may use a camera. A phone offers its own when the visitor uploads.
+    // Only secure pages may use a camera. A phone offers its own when the visitor chooses photos.
     return Object.assign(node, { ariaPressed: 'false', hidden: !navigator.mediaDevices });
   }
 
@@ -78,20 +80,21 @@ export class Camera {
 }
 
 /** Return a button that asks for pictures. The visitor can also drop them on `area`. */
-export function upload(area: HTMLElement, multiple: boolean, onFiles: (files: File[]) => void): HTMLElement {
-  const input = h('input', '', { type: 'file', accept: 'image/*', multiple });
+export function photoChooser(area: HTMLElement, multiple: boolean, onFiles: (files: File[]) => void): HTMLElement {
+  const input = h('input', '', { type: 'file', accept: 'image/*', multiple, hidden: true });
+  area.append(input);
   input.onchange = () => (onFiles([...input.files!]), (input.value = ''));
   area.ondragover = () => (area.part.add('dropping'), false);
   area.ondragleave = () => area.part.remove('dropping');
   area.ondrop = (event) => (area.part.remove('dropping'), onFiles([...event.dataTransfer!.files]), false);
-  return button('Upload', () => input.click(), 'upload');
+  return button(multiple ? 'Choose photos' : 'Choose a photo', () => input.click(), 'upload');
 }
 
 /** Return the centre of a picture on a canvas, which a Content-Security-Policy cannot block. Null if it is unreadable. */
-export async function thumbnail(picture: Blob): Promise<HTMLCanvasElement | null> {
+export async function thumbnail(picture: Blob, side = THUMBNAIL): Promise<HTMLCanvasElement | null> {
   const bitmap = await createImageBitmap(picture).catch(() => null);
   if (bitmap === null) return null;
-  const canvas = h('canvas', 'picture', { width: THUMBNAIL, height: THUMBNAIL });
+  const canvas = h('canvas', 'picture', { width: side, height: side });
   drawCentre(canvas.getContext('2d')!, bitmap);
   return canvas;
 }
@@ -107,6 +110,32 @@ export function parseLine(line: string, { input, shape }: About, where: string):
   const values = line.split(',').map((value) => Number(value.trim() || NaN));
   if (values.length === shape[0] && values.every(Number.isFinite)) return values;
   throw new FedbusError('examples', `${where} must have ${counted(shape[0]!, 'number')}`, 'Put commas between them.');
+}
+
+/** Return the field for one example of a model. `onExample` receives a function that returns it, or throws FedbusError. */
+export function exampleField(about: About, onExample: (read: () => Example) => unknown): HTMLElement {
+  const { input, columns } = about;
+  if (input === 'images') {
+    const area = h('div', '');
+    area.appendChild(photoChooser(area, false, ([file]) => file && onExample(() => file))).part.add('primary');
+    return area;
+  }
+  const name = input === 'texts' ? 'Your text' : 'Numbers with commas';
+  const line = h('textarea', 'field', { rows: 3, placeholder: name, ariaLabel: name, required: true });
+  const cells = columns?.map((column) => ({ ...column, field: cellField(column) }));
+  const read = (): Example =>
+    cells
+      ? Object.fromEntries(cells.map(({ name, field }) => [name, field.value]))
+      : parseLine(line.value, about, 'the example');
+  const fields = cells?.map(({ name, unit, field }) => h('label', '', {}, unit ? `${name} (${unit})` : name, field));
+  const onsubmit = (): boolean => (onExample(read), false);
+  return h('form', 'form', { onsubmit }, ...(fields ?? [line]), h('button', 'button primary', {}, 'Ask the model'));
+}
+
+function cellField({ type, required, choices }: Field): HTMLInputElement | HTMLSelectElement {
+  if (type === 'number' || type === 'date') return h('input', 'field', { type, required, step: 'any' });
+  const all = new Set(['', ...choices, ...(type === 'category' ? ['other'] : [])]);
+  return h('select', 'field', { required }, ...[...all].map((choice) => new Option(choice || '–', choice)));
 }
 
 export const group = (name: string, part: string): HTMLElement =>
@@ -166,7 +195,7 @@ export function classCard(
     }
     if (failed.length > 0) onChange(unreadable(failed));
   };
-  const chooser = upload(node, true, add);
+  const chooser = photoChooser(node, true, add);
   const preview = h('div', 'preview');
   const opener = camera.button(preview, (closed) => preview.append(camera.shutter((one) => add([one]), closed)));
   node.append(

@@ -1,5 +1,6 @@
 /** The view that offers the visitor to take part in a run, and then shows the progress. */
 import { Client, type ClientState, type Device, FedbusError, type Offer, type Phase } from '../client';
+import { correcting } from './correcting';
 import { asProblem, button, counted, fill, h, type Host, problemView, say } from './view';
 
 /** A sentence about the phase, and the labels of the two buttons. */
@@ -22,7 +23,8 @@ const WORDS: Readonly<Record<Phase, Words>> = {
 /** A gateway serves the script under this name. A bundler gives it another. */
 const OWN_GATEWAY = /^(https?:.+\/)client-element\.js($|\?)/.exec(import.meta.url)?.[1];
 
-export function joining({ box, attribute, report, signal }: Host<ClientState>): void {
+export function joining(host: Host<ClientState>): void {
+  const { box, attribute, report, signal } = host;
   const [gateway = OWN_GATEWAY, token = ''] = [attribute('gateway'), attribute('token')];
   /** Answers the offer while it is shown. */
   let answer: ((agrees: boolean) => void) | null = null;
@@ -32,7 +34,7 @@ export function joining({ box, attribute, report, signal }: Host<ClientState>): 
   /** An error in the attributes, with which the client does not start. */
   let mistake: FedbusError | null = null;
 
-  const consent = async ({ text, downloads, sends, unprotected }: Offer): Promise<boolean> => {
+  let consent = async ({ text, downloads, sends, unprotected }: Offer): Promise<boolean> => {
     offer.replaceChildren(
       h('p', 'text', {}, text.replace(downloads, '')),
       h('small', 'text', {}, downloads),
@@ -43,7 +45,8 @@ export function joining({ box, attribute, report, signal }: Host<ClientState>): 
     answer = null;
     return hasAgreed;
   };
-  const client = new Client(gateway ?? '', { token, consent, device: (attribute('device') ?? 'auto') as Device });
+  const options = { token, device: (attribute('device') ?? 'auto') as Device };
+  const client = new Client(gateway ?? '', { ...options, consent: (asked) => consent(asked) });
 
   const start = (): void => {
     try {
@@ -85,6 +88,11 @@ export function joining({ box, attribute, report, signal }: Host<ClientState>): 
   }
 
   function render(): void {
+    if (client.state.visitor !== null) {
+      unsubscribe();
+      consent = correcting(host, client, gateway!, options);
+      return;
+    }
     const state: ClientState = mistake ? { ...client.state, phase: 'failed', error: mistake } : client.state;
     const { phase, round, share, updates, error } = state;
     const words = wordsFor(phase);

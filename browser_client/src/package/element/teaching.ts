@@ -1,8 +1,8 @@
 /** The view in which a visitor gives examples of each class, trains a model on them, tests it and saves it. */
 import { type About, type Device, type Example, FedbusError, Model, type Prediction } from '../client';
-import { Camera, classCard, type ClassCard, group, parseLine, thumbnail, unreadable, upload } from './inputs';
+import { Camera, classCard, type ClassCard, group, parseLine, thumbnail, unreadable, photoChooser } from './inputs';
 import type { ModelState } from './state';
-import { asProblem, button, fill, h, type Host, problemView, say } from './view';
+import { asProblem, bar, button, fill, h, type Host, problemView, say } from './view';
 
 /** With more classes than these, a model needs the attribute `classes` to learn. It can still be tested. */
 const MAX_OWN_CLASSES = 10;
@@ -207,7 +207,7 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
         await new Promise((resolve) => setTimeout(resolve, LIVE_MS));
       }
     };
-    const buttons = h('div', 'buttons', {}, upload(node, false, testFile), camera.button(preview, testLive));
+    const buttons = h('div', 'buttons', {}, photoChooser(node, false, testFile), camera.button(preview, testLive));
     node.append(buttons, h('div', 'result', {}, preview, bars));
     return node;
   }
@@ -230,11 +230,4 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
     // Show a mistake in the attributes at once. `Model.load` finds it before it downloads an engine.
     if (named?.length === 1 || (!outline && !/\.zip($|[?#])/i.test(address))) load().catch(fail);
   });
-}
-
-function bar({ label, score, value }: Prediction, isBest: boolean): Node {
-  if (value !== undefined) return h('strong', 'value', {}, `Estimate: ${Number(value.toPrecision(4))}`);
-  const meter = h('progress', 'progress', { value: score, ariaHidden: 'true' });
-  const cells = [h('span', '', {}, label), meter, h('span', '', {}, `${Math.round(100 * score)}%`)];
-  return h('div', `prediction ${isBest ? 'best' : ''}`, {}, ...cells);
 }

@@ -1,5 +1,5 @@
-/** What both views of the element share: building nodes without HTML strings, and showing errors. */
-import { FedbusError } from '../client';
+/** What the views of the element share: building nodes without HTML strings, and showing errors. */
+import { FedbusError, type Prediction } from '../client';
 
 /** What the element gives to a view. */
 export interface Host<State> {
@@ -41,6 +41,14 @@ export function fill(bar: HTMLProgressElement, share: number | null): void {
   else bar.value = share;
 }
 
+/** Return the row of a prediction. */
+export function bar({ label, score, value }: Prediction, isBest: boolean): Node {
+  if (value !== undefined) return h('strong', 'value', {}, `Estimate: ${Number(value.toPrecision(4))}`);
+  const meter = h('progress', 'progress', { value: score, ariaHidden: 'true' });
+  const cells = [h('span', '', {}, label), meter, h('span', '', {}, `${Math.round(100 * score)}%`)];
+  return h('div', `prediction ${isBest ? 'best' : ''}`, {}, ...cells);
+}
+
 export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
 
 export const asProblem = (error: unknown): FedbusError =>
@@ -52,6 +60,7 @@ const MEANINGS: readonly (readonly [RegExp, string])[] = [
   [/^(token|role)$/, 'This page’s invitation is not valid, or has expired.'],
   [/^mixed_content$/, 'This secure page cannot reach a server without HTTPS.'],
   [/^local_network$/, 'Allow this page to reach your local network, in the browser’s settings for the site.'],
+  [/^no_run$/, 'The model takes no answers at the moment.'],
   [/^run_refused$/, 'This page does not accept the terms of the training.'],
   [/^(engine_unavailable|model_too_large|platform)$/, 'This browser or device cannot train the model.'],
   [
@@ -69,7 +78,7 @@ export function problemView(): [HTMLElement, (error: FedbusError | null, ...more
     shown = error;
     if (error === null) return node.replaceChildren();
     const { code, message, hint } = error;
-    if (code === 'examples' || code === 'camera') return node.replaceChildren(`${message} ${hint}`);
+    if (['examples', 'camera', 'storage'].includes(code)) return node.replaceChildren(`${message} ${hint}`);
     const meaning = MEANINGS.find(([codes]) => codes.test(code))?.[1] ?? 'The training ran into a problem.';
     node.replaceChildren(
       meaning,

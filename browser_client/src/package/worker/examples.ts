@@ -6,9 +6,11 @@ import { targetOf, toImages } from '../../training/image_files';
 import { inputShape, sizeOf } from '../../training/manifest';
 import { writeImages, writeTokens, writeVectors } from '../../training/safetensors';
 import { nearest } from '../../training/selection';
+import { drawShrunk } from '../../training/shrink';
 import type { About } from '../api';
-import type { Labelled, SentExample } from './messages';
+import type { Keepable, Labelled, SentExample } from './messages';
 import { InputError } from './problems';
+import { isRow, type Table } from './rows';
 import { type Text, Texts } from './texts';
 
 /** Largest number of examples in one call. */
@@ -31,14 +33,16 @@ export class Converter {
     private readonly manifest: Manifest,
     private readonly classes: readonly string[],
     read: (file: Ref) => Promise<Uint8Array>,
+    private readonly table: Table | null = null,
   ) {
     this.#texts = new Texts(manifest, read);
   }
 
   /** Return the shard of at least one example. `proceed` can throw to end the conversion. Throws InputError. */
-  async shard(examples: readonly SentExample[], proceed: () => Promise<void>): Promise<Uint8Array<ArrayBuffer>> {
+  async shard(given: readonly SentExample[], proceed: () => Promise<void>): Promise<Uint8Array<ArrayBuffer>> {
     const { model } = this.manifest;
     const input = inputOf(this.manifest);
+    const examples = given.map((one, at) => (this.table && isRow(one) ? this.table.vectorOf(one, at) : one));
     const count = examples.length;
     const size = sizeOf(inputShape(model));
     const most = Math.min(MAX_EXAMPLES, Math.floor(MAX_BYTES / size / (input === 'images' ? 1 : 4)));
@@ -103,6 +107,24 @@ export class Converter {
       return indices.get(label) ?? refuse(at, listed);
     });
   }
+}
+
+/** Pixels of the longer side of a kept picture, and the size of a file that is kept as it is. */
+const KEPT_SIDE = 448;
+const KEPT_BYTES = 30_000;
+
+/** Return what a browser keeps of a valid example to show it again. */
+export async function smallCopy(example: SentExample): Promise<Keepable['content']['example']> {
+  if (typeof example === 'string') return example.slice(0, KEPT_BYTES);
+  if (typeOf(example) !== 'images') return example as ArrayLike<number>;
+  if (example instanceof Blob && example.size <= KEPT_BYTES) return example.arrayBuffer();
+  const bitmap = await createImageBitmap(example as ImageBitmapSource);
+  const scale = Math.min(1, KEPT_SIDE / Math.max(bitmap.width, bitmap.height));
+  const canvas = new OffscreenCanvas(Math.ceil(scale * bitmap.width), Math.ceil(scale * bitmap.height));
+  const context = Object.assign(canvas.getContext('2d')!, { fillStyle: '#fff' });
+  context.fillRect(0, 0, canvas.width, canvas.height);
+  drawShrunk(context, bitmap, [0, 0, canvas.width, canvas.height]);
+  return (await canvas.convertToBlob({ type: 'image/jpeg', quality: 0.9 })).arrayBuffer();
 }
 
 const HINTS = {

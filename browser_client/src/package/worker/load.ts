@@ -10,10 +10,11 @@ import { poolOptions } from '../../training/serve';
 import type { EngineSettings } from '../../training/trainer';
 import type { About, Progress } from '../api';
 import { Converter, inputOf, quantityOf } from './examples';
-import type { Call, Source } from './messages';
+import type { Call, SharedSource, Source } from './messages';
 import { ModelFiles, TRAINABLE, waitBriefly } from './model_files';
 import { type Classes, classesOf } from './options';
 import { InputError } from './problems';
+import { Table } from './rows';
 import { Scores } from './scores';
 import { type Origin, WeightFiles } from './weights';
 
@@ -24,7 +25,7 @@ export interface LoadRequest {
   readonly settings: Omit<EngineSettings, 'threads'> & { readonly threads: readonly number[] };
 }
 
-/** A loaded model. Only `parameters` and `trainedEpochs` change. */
+/** A loaded model. Only `run`, `parameters` and `trainedEpochs` change. */
 export interface Loaded {
   readonly files: ModelFiles;
   readonly job: Job;
@@ -36,6 +37,8 @@ export interface Loaded {
   readonly weightFiles: WeightFiles;
   /** What the frozen layers computed in earlier calls. It is never written to the device. */
   readonly results: MemoryFeatures;
+  /** The run of a shared model, with the loaded version. */
+  run: SharedSource | null;
   parameters: Float32Array<ArrayBuffer>;
   trainedEpochs: number;
 }
@@ -55,6 +58,8 @@ export async function load(
     onProgress(bytes);
   });
   const { manifest } = files;
+  const run = typeof request.source !== 'string' && 'run' in request.source ? request.source : null;
+  const table = run && Table.of(run);
   if (![...engines.values()].some(({ opens }) => opens in offered(manifest))) {
     const hint = 'Build it again with `fedbus artifacts build`.';
     throw new InputError('engine_unavailable', "only the gateway's own page can train this model", hint);
@@ -73,18 +78,22 @@ export async function load(
       input: inputOf(manifest),
       shape: inputShape(manifest.model),
       classes: classes.names,
+      ...(table && { columns: table.fields }),
       engine: event.engine,
       threads: usesGpu ? 1 : settings.threads,
       reason: event.reason + (isLimited ? '; more threads need a cross-origin isolated page' : ''),
     });
   });
   const job = { artifacts: manifest.name, manifest, batch: 1 };
-  const own = [manifest.files[TRAINABLE]!, manifest.files[TOKENIZER] ?? []].flat();
+  const own = [run?.shared.weights ?? manifest.files[TRAINABLE]!, manifest.files[TOKENIZER] ?? []].flat();
   const open = async (): Promise<Uint8Array[]> => {
     if (settings.engine === '' && (await pool.choose(job)).name.includes('webgpu')) await pool.measure();
     const needed = [...own, ...filesOf(manifest, (await pool.choose(job)).maker.opens).values()];
     const [contents] = await files.reporting(needed, isDownloaded ? () => undefined : onProgress, () =>
-      Promise.all([Promise.all(own.map((file) => files.get(file))), pool.open(job)]),
+      Promise.all([
+        Promise.all(own.map((file, at) => files.get(file, at === 0 ? run?.run : undefined))),
+        pool.open(job),
+      ]),
     );
     return contents;
   };
@@ -92,12 +101,13 @@ export async function load(
     throw error instanceof EngineChoiceError && missing ? new InputError('files', `${missing} did not load`) : error;
   });
   return {
+    run,
     files,
     job,
     pool,
     taskType,
     classes,
-    converter: new Converter(manifest, classes.names, async () => tokenizer!),
+    converter: new Converter(manifest, classes.names, async () => tokenizer!, table),
     scores: new Scores(classes.names, quantityOf(manifest), classes.outputs),
     weightFiles: new WeightFiles(manifest, classes, (JSON.parse(files.json) as { base?: Origin }).base ?? {}),
     results: new MemoryFeatures(),

@@ -1,19 +1,20 @@
 /** A `Model` inside its worker: the methods that a page can call. */
-import { authorizedFetch } from '../../objects/requests';
-import { ObjectStore } from '../../objects/store';
-import type { Ref } from '../../schemas/generated/protocol';
+import { sha256Hex } from '../../objects/store';
+import type { SharedModel } from '../../schemas/generated/gateway';
 import type { Engines } from '../../training/choice';
-import { parseManifest } from '../../training/manifest';
+import { splitShard } from '../../training/safetensors';
 import type { About, EpochResult, Evaluation, Prediction } from '../api';
-import { Converter, inputOf } from './examples';
+import { Converter, inputOf, quantityOf, smallCopy } from './examples';
 import { exportModel } from './export';
 import { fit } from './fit';
 import type { FitRequest } from './fit_plan';
 import { dataOf, forward, shardOf } from './forward';
 import { load, type Loaded, type LoadRequest } from './load';
-import type { Call, Converted, Labelled, SentExample } from './messages';
+import type { Call, Converted, Keepable, Labelled, RunSource, SentExample } from './messages';
+import { ModelFiles } from './model_files';
 import { integerOption } from './options';
-import { hinting, WEIGHTS_HINT } from './problems';
+import { hinting, InputError, WEIGHTS_HINT } from './problems';
+import { Table } from './rows';
 import { download } from './sources';
 
 /** What the model tells its page beside the results of calls. */
@@ -23,9 +24,12 @@ interface Page {
   describe(about: About): void;
 }
 
-/** The page calls each method by its name, with one request. It calls `load` or `convert` first. */
+export type ConvertRequest = Labelled & { readonly source: RunSource; readonly cacheBytes: number | undefined };
+
+/** The page calls each method by its name, with one request. It calls `load` first, unless it converts. */
 export class LocalModel {
   #model!: Loaded;
+  #about!: About;
 
   constructor(
     private readonly engines: Engines,
@@ -35,7 +39,26 @@ export class LocalModel {
   async load(request: LoadRequest, call: Call): Promise<void> {
     const { source, settings } = request;
     this.page.watch([...Object.values(settings.renamed ?? {}), ...(typeof source === 'string' ? [source] : [])]);
-    this.#model = await load(request, this.engines, this.page.describe, call);
+    this.#model = await load(request, this.engines, (about) => this.#describe(about), call);
+    this.#describe();
+  }
+
+  #describe(about = this.#about): void {
+    const run = this.#model?.run;
+    this.page.describe((this.#about = { ...about, ...(run && { round: run.shared.round }) }));
+  }
+
+  async update(shared: SharedModel): Promise<boolean> {
+    const model = this.#model;
+    const run = model.run!;
+    if (shared.artifacts.sha256 !== run.artifacts.sha256) {
+      throw new InputError('weights', 'the run was started again with another model', 'Load the model again.');
+    }
+    if (shared.round === run.shared.round && shared.weights.sha256 === run.shared.weights.sha256) return false;
+    model.parameters = model.weightFiles.read(await model.files.get(shared.weights, run.run));
+    model.run = { ...run, shared };
+    this.#describe();
+    return true;
   }
 
   async predict(
@@ -77,14 +100,27 @@ export class LocalModel {
   }
 
   /** Convert a visitor's examples for the model of a run at a gateway. */
-  async convert(request: Labelled & { url: string; token: string; artifacts: Ref }, call: Call): Promise<Converted> {
-    this.page.watch([request.url]);
-    const objects = new ObjectStore(`${request.url}objects/`, null, undefined, authorizedFetch(request.token));
-    const manifest = parseManifest(await objects.get(request.artifacts));
-    const converter = new Converter(manifest, manifest.model.classes, (file) => objects.get(file));
+  async convert(request: ConvertRequest, call: Call): Promise<Converted & { names: Labelled['labels'] }> {
+    const { source, cacheBytes } = request;
+    this.page.watch([source.url]);
+    const files = await ModelFiles.ofRun(source, cacheBytes);
+    const { manifest } = files;
+    const converter = new Converter(manifest, manifest.model.classes, (file) => files.get(file), Table.of(source));
     const labels = await converter.labels(request).catch(hinting("Give one of the run's classes for each example."));
     const input = inputOf(manifest);
     const shard = await converter.shard(request.examples, call.proceed);
-    return { noun: input === 'vectors' ? 'examples' : input, labels, shard };
+    const names = quantityOf(manifest) ? request.labels : labels.map((index) => manifest.model.classes[index]!);
+    return { noun: input === 'vectors' ? 'examples' : input, labels, names, shard };
+  }
+
+  /** Convert examples so that the browser can keep and delete each one. */
+  async convertEach(request: ConvertRequest, call: Call): Promise<{ noun: string; each: Keepable[] }> {
+    const { noun, labels, names, shard: all } = await this.convert(request, call);
+    const each: Keepable[] = [];
+    for (const [at, shard] of splitShard(all).entries()) {
+      const content = { shard, example: await smallCopy(request.examples[at]!) };
+      each.push({ id: await sha256Hex(shard), label: names[at]!, index: labels[at]!, content });
+    }
+    return { noun, each };
   }
 }

@@ -1,10 +1,22 @@
 /** What a page and the worker of its `Model` send each other. The worker runs one call at a time. */
-import type { About } from '../api';
+import type { SharedModel } from '../../schemas/generated/gateway';
+import type { Ref } from '../../schemas/generated/protocol';
+import type { About, Row } from '../api';
 
-/** An address, or files with their paths. A single file is a ZIP file. */
-export type Source = string | readonly (readonly [path: string, file: Blob])[];
+/** A run at a gateway. `dataset` has its table and scaling, which the worker checks. */
+export interface RunSource {
+  readonly url: string;
+  readonly token: string;
+  readonly run: string;
+  readonly artifacts: Ref;
+  readonly dataset: unknown;
+}
+export type SharedSource = RunSource & { readonly shared: SharedModel };
+
+/** An address, a run, or files with their paths. A single file is a ZIP file. */
+export type Source = string | SharedSource | readonly (readonly [path: string, file: Blob])[];
 /** An example as the page gave it, so it may also be anything else. */
-export type SentExample = Blob | ImageBitmap | ImageData | ArrayLike<number> | string;
+export type SentExample = Blob | ImageBitmap | ImageData | ArrayLike<number> | string | Row;
 
 export interface Labelled {
   readonly examples: readonly SentExample[];
@@ -16,6 +28,18 @@ export interface Converted {
   readonly noun: string;
   readonly shard: Uint8Array<ArrayBuffer>;
   readonly labels: readonly number[];
+}
+
+/** One example for a run with visitors. `id` is the digest of its shard, and `index` its class. */
+export interface Keepable {
+  readonly id: string;
+  readonly label: string | number;
+  readonly index: number;
+  /** `example` is for showing. An image is the bytes of a small file. */
+  readonly content: {
+    readonly shard: Uint8Array<ArrayBuffer>;
+    readonly example: ArrayBuffer | ArrayLike<number> | string | Row;
+  };
 }
 
 /** `options` are the names of the options that the page gave, or false if it gave no object. */

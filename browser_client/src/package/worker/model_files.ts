@@ -1,13 +1,13 @@
-/** Reads and verifies the files of a model's folder, from an address, a ZIP file or files. */
+/** Reads and verifies the files of a model's folder, from an address, a run, a ZIP file or files. */
 import { openObjectCache } from '../../objects/cache';
-import { sleep } from '../../objects/requests';
+import { authorizedFetch, sleep } from '../../objects/requests';
 import { ObjectError, ObjectStore } from '../../objects/store';
 import { CheckError, named, optional, parseJson, record, text } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
 import { parseManifest } from '../../training/manifest';
 import type { Progress } from '../api';
-import type { Source } from './messages';
+import type { RunSource, Source } from './messages';
 import { InputError } from './problems';
 import { download, type Entries, fetchWhole, MAX_FILE_BYTES, unzip } from './sources';
 
@@ -55,6 +55,7 @@ export class ModelFiles {
     onProgress: (bytes: Progress) => void,
   ): Promise<ModelFiles> {
     if (typeof source !== 'string') {
+      if ('run' in source) return ModelFiles.ofRun(source, cacheBytes);
       const [name, file] = source[0]!;
       const isZip = source.length === 1 && !name.endsWith(MANIFEST);
       return ModelFiles.#ofFiles(isZip ? await unzip(file) : source.map(([path, blob]) => [path, () => blob]));
@@ -76,6 +77,17 @@ export class ModelFiles {
     const answer: typeof fetch = (address, init) => fetchWhole(address as string, init, sizes.get(address)!);
     files.#store = new ObjectStore(urlOf, await openObjectCache(folder, cacheBytes), files.#count, answer, waitBriefly);
     files.#isRemote = true;
+    return files;
+  }
+
+  /** Open the model of a run. Its files are in the same cache as those of a client, so they are downloaded once. */
+  static async ofRun({ url, token, artifacts }: RunSource, cacheBytes: number | undefined): Promise<ModelFiles> {
+    const folder = `${url}objects/`;
+    let files: ModelFiles | undefined;
+    const count = (ref: Ref, loaded: number): void => files && files.#count(ref, loaded);
+    const store = new ObjectStore(folder, await openObjectCache(folder, cacheBytes), count, authorizedFetch(token));
+    files = new ModelFiles(new TextDecoder().decode(await store.get(artifacts)), "the run's ");
+    files.#store = store;
     return files;
   }
 
@@ -104,12 +116,12 @@ export class ModelFiles {
     return files;
   }
 
-  /** Return the verified bytes of a file. Throws InputError. */
-  async get(ref: Ref): Promise<Uint8Array<ArrayBuffer>> {
-    const path = this.where + this.#paths.get(ref.sha256)!;
+  /** Return the verified bytes of a file, or of the weights of the run `modelOf`. Throws InputError. */
+  async get(ref: Ref, modelOf?: string): Promise<Uint8Array<ArrayBuffer>> {
+    const path = this.where + (this.#paths.get(ref.sha256) ?? 'model');
     if (ref.size > MAX_FILE_BYTES) throw new InputError('model_too_large', `${path} is larger than 2 GiB`);
     try {
-      const bytes = await this.#store.get(ref);
+      const bytes = await this.#store.get(ref, modelOf);
       this.#count(ref, ref.size);
       return bytes;
     } catch (error) {

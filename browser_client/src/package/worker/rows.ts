@@ -1,0 +1,45 @@
+/** Converts a form's rows into the vectors of a run on a table. */
+import { encodeCell, encodeRows, isGap, isRequired, widthOf } from '../../tables/encode';
+import type { Field, Row } from '../api';
+import type { RunSource } from './messages';
+import { InputError } from './problems';
+import { RunDataset } from '../../schemas/generated/tables';
+
+export const isRow = (example: unknown): example is Row =>
+  typeof example === 'object' && example !== null && Object.getPrototypeOf(example) === Object.prototype;
+
+export class Table {
+  private constructor(
+    private readonly schema: NonNullable<RunDataset['table']>,
+    private readonly scaling: RunDataset['scaling'],
+  ) {}
+
+  /** Return a run's table, or null if it has none that a form can fill. */
+  static of({ dataset }: RunSource): Table | null {
+    const { table, scaling } = RunDataset(dataset, 'dataset');
+    const hasLists = table?.columns.some((column) => column.type === 'number' && widthOf(column) > 1);
+    return table && !hasLists ? new Table(table, scaling) : null;
+  }
+
+  get fields(): Field[] {
+    return this.schema.columns.map((column) => ({
+      name: column.name,
+      type: column.type,
+      required: isRequired(column),
+      choices: column.type === 'category' ? column.categories : column.type === 'yes-no' ? ['yes', 'no'] : [],
+      unit: column.type === 'number' ? column.unit : '',
+    }));
+  }
+
+  /** Return the standardised values of a row. Throws InputError. */
+  vectorOf(row: Row, index: number): Float32Array {
+    const cells = this.schema.columns.map((column) => {
+      const cell = String(row[column.name] ?? '');
+      const isWrong = isGap(column, cell) ? isRequired(column) : encodeCell(column, cell).some(Number.isNaN);
+      if (Object.hasOwn(row, column.name) && !isWrong) return cell;
+      const hint = '`model.about.columns` describes a row. Give null for an unknown value that is not required.';
+      throw new InputError('examples', `example ${index} needs a ${column.type} value for "${column.name}"`, hint);
+    });
+    return encodeRows(this.schema, [cells], this.scaling).data;
+  }
+}
