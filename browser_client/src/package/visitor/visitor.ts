@@ -1,7 +1,9 @@
 /** A page in a run with visitors: keeps the visitor's examples, and trains them whenever a round has a place. */
 import type { ActiveTask } from '../../gateway/client';
 import { sleep } from '../../objects/requests';
+import { offerOf, readStatement } from '../../privacy/offer';
 import { decideClaim, usedRounds } from '../../privacy/own_rounds';
+import type { Terms } from '../../privacy/policy';
 import type { SharedModel } from '../../schemas/generated/gateway';
 import { joinShards } from '../../training/safetensors';
 import type { ClientOptions, Offer, VisitorState } from '../api';
@@ -64,6 +66,7 @@ export class Visitor {
     signal.addEventListener('abort', () => (this.#endTab(), this.#show()));
     const takeOver = (): void => this.#note((ledger) => (ledger.tab = this.#id));
     document.addEventListener('visibilitychange', () => document.hidden || takeOver(), { signal });
+    this.#show();
     takeOver();
     for (; !signal.aborted; await sleep(POLL_MS)) {
       const isWatched = this.#tab !== null || (this.#kept.ledger !== null && !document.hidden);
@@ -124,8 +127,7 @@ export class Visitor {
     const store = async (): Promise<void> => {
       try {
         await this.#kept.change(edit, added);
-        const terms = this.#kept.ledger?.agreement.own!.terms;
-        if (terms) this.#claimed = await usedRounds(terms);
+        if (this.#terms) this.#claimed = await usedRounds(this.#terms);
       } catch (error) {
         if (error instanceof FedbusError) throw error;
         throw new FedbusError('storage', `the browser cannot store data (${error})`, 'Allow it, or free some space.');
@@ -142,9 +144,15 @@ export class Visitor {
     return this.#tab !== null && (this.#tab.view.current !== null || this.#tab.view.uploads.length > 0);
   }
 
+  /** The terms of a protected run. Their limit also holds for a visitor who has deleted their examples. */
+  get #terms(): Terms | null {
+    const offer = offerOf(this.#run, readStatement);
+    return this.#kept.ledger?.agreement.own!.terms ?? (offer.state === 'open' ? offer.terms : null);
+  }
+
   /** What a protected run's terms say about training in the open round. */
   get #claim(): ReturnType<typeof decideClaim> {
-    const terms = this.#kept.ledger?.agreement.own!.terms;
+    const terms = this.#terms;
     return terms ? decideClaim(this.#claimed, this.model.places?.round ?? 0, terms) : 'granted';
   }
 
