@@ -184,7 +184,8 @@ async def test_a_browser_without_storage_takes_part(school: School, chromium: Br
         page = visitor.page
         await page.evaluate("() => { indexedDB.open = BroadcastChannel = function () { throw new Error('denied') } }")
         await page.evaluate(SCRIPT, [other.url, other.token])
-        await page.evaluate("add([1])")
+        assert await page.evaluate("Promise.all([add([1]), client.stop()]).then(() => client.state.phase)") == "idle"
+        await page.evaluate("client.start()")
         await says(page, "was counted")
         await cancel_run(school.system.bus, "private")
         await page.wait_for_function("client.state.phase === 'finished'")
@@ -203,6 +204,7 @@ async def test_a_page_loads_the_model_of_any_run(school: School, chromium: Brows
         assert await visitor.page.evaluate(script) == [0, False, "application/zip", "options"]
 
 
+@pytest.mark.large
 async def test_a_protected_run_gets_no_counts_and_ends_with_the_budget(school: School, chromium: Browser) -> None:
     protection = {"helpers": HELPERS, "max_participations": 2, "force": True}
     async with school.helpers():

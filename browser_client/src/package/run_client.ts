@@ -43,6 +43,8 @@ export class Client {
   #tab: Visit | null = null;
   /** Does the work in a run with visitors. */
   #visitor: Visitor | null = null;
+  /** Counts the calls of `pause` and `stop`. An earlier `add` must not undo them. */
+  #stops = 0;
   #own: Own | null = null;
   #conversions: Promise<unknown> = Promise.resolve();
   /** The latest agreement of the visitor. */
@@ -83,12 +85,14 @@ export class Client {
 
   /** Finish the current task, and take no more. */
   pause(): void {
+    this.#stops += 1;
     if (this.#tab !== null) this.#tab.pause();
     else if (this.#session !== null) this.#end('paused');
   }
 
   /** Leave the gateway at once, end the workers and release the screen. */
   stop(): void {
+    this.#stops += 1;
     this.#end('idle');
   }
 
@@ -118,6 +122,7 @@ export class Client {
    * if the visitor declines.
    */
   async add(examples: Examples, labels: Labels): Promise<boolean> {
+    const stops = this.#stops;
     return this.#inTurn(examples, labels, async (sent) => {
       const survey = await this.#gateway().survey();
       const visitor = await this.#visitorOf(survey);
@@ -125,8 +130,8 @@ export class Client {
       const { noun, each } = await this.#convert('convertEach', sent, onlyRun(survey));
       if (!(await visitor.add(noun, each))) return false;
       // A client that has started before the run is waiting for tasks with the server's examples.
-      if (this.#tab !== null) this.stop();
-      this.start();
+      if (this.#tab !== null) this.#end('idle');
+      if (stops === this.#stops) this.start();
       return true;
     });
   }

@@ -12,7 +12,9 @@ README = (ROOT / "browser_client" / "package" / "README.md").read_text()
 EXAMPLES = ROOT / "docs" / "examples" / "any_page"
 
 
-@pytest.mark.parametrize("name", ["learn.html", "join.html", "element.html", "app/TakePart.jsx", "sw.js"])
+@pytest.mark.parametrize(
+    "name", ["correct.html", "learn.html", "join.html", "element.html", "app/TakePart.jsx", "sw.js"]
+)
 def test_an_example_is_shown_as_it_is(name: str) -> None:
     assert (EXAMPLES / name).read_text().strip() in README
 

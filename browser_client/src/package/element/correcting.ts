@@ -42,7 +42,8 @@ export function correcting(
   const subject = h('div', 'subject');
   const result = h('div', 'verdict', { ariaLive: 'polite' });
   const step = h('div', 'step', { tabIndex: -1 });
-  const card = h('div', 'card', { hidden: true }, subject, result, step);
+  const terms = h('div', 'terms', { tabIndex: -1 });
+  const card = h('div', 'card', { hidden: true }, subject, result, step, terms);
   const status = h('p', 'status news', { role: 'status' });
   const progress = h('progress', 'progress', { ariaLabel: 'Progress of the training' });
   const [problem, showProblem] = problemView();
@@ -190,18 +191,20 @@ export function correcting(
   void attempt(load);
   return ({ text }) =>
     new Promise((resolve) => {
-      answer = resolve;
+      answer = (agrees) => (terms.replaceChildren(), (step.hidden = false), resolve(agrees));
       const paragraphs = text.split('\n\n').flatMap((paragraph) => {
         const [first, ...items] = paragraph.split('\n• ');
         const bullets = items.map((item) => h('li', '', {}, item));
         return [h('p', 'text', {}, first!), h('ul', '', { hidden: items.length === 0 }, ...bullets)];
       });
-      const buttons = [button('Agree', () => resolve(true), 'primary'), button('No, thanks', () => resolve(false))];
-      go(
+      const buttons = [button('Agree', () => answer!(true), 'primary'), button('No, thanks', () => answer!(false))];
+      step.hidden = true;
+      terms.append(
         h('strong', '', {}, 'Teach the shared model?'),
         h('div', 'offer', {}, ...paragraphs),
         h('div', 'buttons', {}, ...buttons),
       );
+      terms.focus();
     });
 }
 

@@ -66,6 +66,7 @@ export class Visitor {
     signal.addEventListener('abort', () => (this.#endTab(), this.#show()));
     const takeOver = (): void => this.#note((ledger) => (ledger.tab = this.#id));
     document.addEventListener('visibilitychange', () => document.hidden || takeOver(), { signal });
+    addEventListener('focus', takeOver, { signal });
     this.#show();
     takeOver();
     for (; !signal.aborted; await sleep(POLL_MS)) {

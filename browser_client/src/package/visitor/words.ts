@@ -26,15 +26,15 @@ export function offerFor({ offer, own }: Agreement): Offer {
     ? despiteProtection(terms, noun)
     : [
         `Whoever runs that server may be able to reconstruct your ${noun} and answers from the change.`,
-        'Other visitors can read your numbers and times, and how large your change was. They also get each new model, ' +
-          `which can reveal your ${noun}, above all if few people take part.`,
+        'Other visitors see, under an alias, your numbers, how and when your device trained, and the size and checksum ' +
+          `of your change. They also get each new model, which can reveal your ${noun}.`,
       ];
   const text = [
     `Your device trains the shared model on your ${noun} and answers. It does not upload them.`,
     [`It sends to ${new URL(offer.gateway).host}:`, ...sends].join('\n• '),
-    unprotected.join(' '),
-    `This browser keeps your ${noun}, your answers and the name until you delete them. It trains on each up to ` +
-      `${VISITOR_ROUNDS} times, also on later visits. Deleting does not take back what was sent.`,
+    ...unprotected,
+    `This browser keeps your ${noun}, your answers and the name until you delete them. It uses each in up to ` +
+      `${VISITOR_ROUNDS} rounds of training, also on later visits. Deleting does not take back what was sent.`,
   ];
   return { ...offer, sends, unprotected, text: text.join('\n\n') };
 }
@@ -46,14 +46,14 @@ function despiteProtection(terms: Terms, noun: string): readonly string[] {
     ...(others.length === 0
       ? [`Whoever runs that server holds all keys. They can ${reading}`]
       : [
-          `The server gets only the sum of at least ${terms.min_users} visitors’ changes, blurred with random noise.`,
-          `Only together with the other holders of keys (${LIST.format(others)}) could it ${reading}`,
-          aboutNoise(terms, noun, 'changes'),
-          'This assumes that the page does what it says, and that the other visitors are real.',
+          `The server gets only the sum of at least ${terms.min_users} visitors’ changes, blurred with random noise. ` +
+            `Only together with the other holders of keys (${LIST.format(others)}) could it ${reading}`,
+          `${aboutNoise(terms, noun, 'changes')} These figures measure how much can be learned about you. ` +
+            'This assumes that the page does what it says, and that the other visitors are real.',
         ]),
-    `Other visitors get each new model, and can read when and how long you trained. That can show how many ${noun} ` +
-      'you gave or corrected.',
-    `This browser takes part at most ${terms.max_participations === 1 ? 'once' : `${terms.max_participations} times`}, and remembers that.`,
+    `Other visitors get each new model, and see under an alias how, when and how long your device trained. ` +
+      `That can show how many ${noun} you gave or corrected.`,
+    `This browser takes part in at most ${terms.max_participations} of the rounds. Deleting does not reset that.`,
   ];
 }
 
