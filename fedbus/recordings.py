@@ -77,7 +77,8 @@ class Recording:
         """The confusion matrices of the newest evaluation."""
         newest = self.view.newest_evaluation
         ref = newest.details if newest else None
-        return EvaluationDetails.model_validate_json(self._recorded.objects[ref.sha256]) if ref else None
+        content = self._recorded.objects.get(ref.sha256) if ref else None
+        return EvaluationDetails.model_validate_json(content) if content else None
 
     def replay(self) -> Replay:
         """Replay this recording, as ``fedbus.replay`` does."""

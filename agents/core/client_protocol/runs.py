@@ -63,7 +63,7 @@ Ended = TaskKey | tuple[str, int] | tuple[str]
 class RunLine:
     """A run in the response to ``GET /runs``. If the run estimates a quantity, each accuracy is R².
 
-    ``models`` is the newest round with an evaluated model, and after the run's end its number of rounds with a model.
+    ``models`` is the newest round with an evaluated model, or the number of models after the end or with visitors.
     ``best_json`` describes the fields ``best_…``. The response omits a field that has its default.
     """
 
@@ -118,7 +118,7 @@ def _listed(
         run=name,
         status=run.status,
         rounds=run.rounds,
-        models=max(run.evaluated, run.finished.rounds if run.finished else 0),
+        models=max(run.models if run.has.visitors else run.evaluated, run.finished.rounds if run.finished else 0),
         users=run.users,
         kind=run.kind,
         started_at=started_at.astimezone(UTC).isoformat(),

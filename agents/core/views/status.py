@@ -9,8 +9,10 @@ from typing import Literal
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
+    ModelPublished,
     RoundPayload,
     RoundPlanned,
+    RoundStarted,
     RunFinished,
     RunStarted,
 )
@@ -75,7 +77,8 @@ class RunSummary(RunPhase):
         sequence: stream sequence of ``run.started``.
         rounds: the number of rounds in the run's settings.
         kind: the task type.
-        evaluated: the newest round with an evaluated model; round 0 is the base model.
+        models: the number of rounds with a model.
+        evaluated: the newest round with an evaluated model, or the one that visitors went back to. 0 is the base model.
         score, base: the scores of that model and of the base model; None until a model was evaluated.
         has_stop_rule: whether the run can stop early. The scores are then those on the report half.
     """
@@ -83,11 +86,15 @@ class RunSummary(RunPhase):
     sequence: int = 0
     rounds: int = 0
     kind: str = DEFAULT_TASK_TYPE
+    models: int = 0
     evaluated: int = 0
     score: Score | None = None
     base: Score | None = None
     has_stop_rule: bool = False
     _contenders: Contenders = ()
+    _published: int = 0
+    _earlier: dict[str, tuple[int, Score]] = field(default_factory=dict)
+    """Round and score of each model to which a run with visitors can go back."""
 
     def fold(self, stored: Stored) -> None:
         """Apply an event of the run. Repeated events have no effect, and evaluations may come in any order."""
@@ -95,11 +102,17 @@ class RunSummary(RunPhase):
             case RunStarted() if self.started_at is None:
                 self.sequence, self.rounds, self.kind = stored.sequence, data.config.rounds, data.config.kind
                 self.has_stop_rule = data.config.has_stop_rule
+            case ModelPublished() if data.round > self._published:
+                self.models, self._published = self.models + 1, data.round
+            case RoundStarted() if data.base_model and data.base_model.sha256 in self._earlier:
+                self.evaluated, self.score = self._earlier[data.base_model.sha256]
             case ModelEvaluated():
                 self._contenders = contenders_with(data, self._contenders)
                 if data.round >= self.evaluated:
                     self.evaluated = data.round
                     self.base, self.score = (it.reported if self.has_stop_rule else it.score for it in rounds_in(data))
+                    if self.has.visitors:
+                        self._earlier[data.model] = data.round, self.score
         self._follow(stored)
 
     @property

@@ -152,7 +152,8 @@ class RunModels:
         """
         if choice == BEST:
             if (best := self.best) is None:
-                lacking = "a score that selects the best round" if self.scores else "been evaluated yet"
+                is_early = not self.scores and self.shared is None
+                lacking = "been evaluated yet" if is_early else "a score that selects the best round"
                 raise ModelUnknownError(
                     f"no model of {self.run} has {lacking}",
                     hint=f"choose one of its rounds: {listed(self.models)}",

@@ -58,7 +58,8 @@ async def profile(
         return
     updates = number_of(profiled.tasks, "updates")
     if (without_model := why_no_model(view.rounds[chosen])) is None:
-        console.print(f"{view.run}, round {chosen}: {_seconds(profiled.seconds)} s including evaluation, {updates}")
+        took = f"{_seconds(profiled.seconds)} s{' including evaluation' * view.has.evaluations}"
+        console.print(f"{view.run}, round {chosen}: {took}, {updates}")
     else:
         console.print(f"{view.run}, round {chosen}: {without_model}", soft_wrap=True)
     console.print(_waterfall(profiled))

@@ -71,7 +71,6 @@ class ListedRun(RunSummary):
     started: RunStarted
     time: datetime
     rounds_started: int = 0
-    models: int = 0
     code: str | None = None
     epsilon: float | None = None
 
@@ -328,7 +327,6 @@ def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
         case RoundStarted():
             summary.rounds_started += 1
         case ModelPublished():
-            summary.models += 1
             summary.epsilon = data.privacy.epsilon if data.privacy else None
         case RoundFailed() if not summary.has.survives(data.code):
             summary.code = summary.code or data.code

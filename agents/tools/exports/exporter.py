@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.setting_list import flat
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.runtime.run_control.run_lookup import end_of, find_run
 from fedbus.agents.runtime.start_position import find_start_position, run_boundaries
 from fedbus.agents.tools.analysis.report.build import RoundReport, note_details
 from fedbus.agents.tools.analysis.report.text import MAX_CLASSES
@@ -171,7 +171,8 @@ async def export_run(bus: Bus, run: str, exporter: Exporter) -> RunView:
         RunUnknownError: there is no such run.
         TrackerUnavailableError: the tracker did not answer for ``UNREACHABLE_S`` seconds.
     """
-    await find_run(bus, run)
+    if (await find_run(bus, run)).config.is_endless and not await end_of(bus, run):
+        log.warning("%s has no last round, so its export goes on until you stop it", run)
     view, exported, has_begun = RunView(run), 0, False
     try:
         async with bus.follow(events_of(run)) as items:

@@ -97,6 +97,8 @@ function View({ route }: { route: Route }): JSX.Element {
       // A tab that trains other runs keeps its button to pause.
       return visitedRun === null || tab?.participation?.view.running ? <TrainPage /> : <OwnView isVisit />;
     case 'own':
+      if (runList?.some((it) => it.has_visitors && it.run === route.first && it.run !== visitedRun))
+        return <TrainPage />;
       return <OwnView isVisit={visitedRun !== null && (route.first ?? visitedRun) === visitedRun} />;
     case 'unknown':
       return (

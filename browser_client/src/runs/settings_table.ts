@@ -23,6 +23,11 @@ export function flatten(config: unknown, prefix = ''): Map<string, string> {
 const helpTexts = new Map<string, string>(Object.entries(SETTING_HELP));
 const labellersOf = new Map<string, readonly string[]>(Object.entries(LABELLERS_OF));
 const keys = new Map<string, string>(Object.entries(SETTING_KEYS));
+const FOR_VISITORS = new Map([
+  ['seed', "Random seed of the visitors' tasks."],
+  ['images_per_user', 'Most examples of a visitor in one update.'],
+  ['quorum.fraction', "Fraction of a round's places whose updates close it."],
+]);
 
 /** Return the documented key of a setting. Events keep earlier names. */
 export const keyOf = (path: string): string => keys.get(path) ?? path;
@@ -34,7 +39,7 @@ export function meaningOf(name: string, value: string, settings: Flat = new Map(
   if (name === 'strategy' && value === 'scaffold') {
     return 'SCAFFOLD: clients correct their steps by how far they drift apart.';
   }
-  return helpTexts.get(name) ?? '';
+  return (settings.has('visitors.places') && FOR_VISITORS.get(name)) || (helpTexts.get(name) ?? '');
 }
 
 /** The parts of a `run.started` event that determine how the run proceeds. */

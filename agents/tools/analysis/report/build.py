@@ -393,7 +393,10 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     if best is not None and 0 < best.round < newest.round:
         with contextlib.suppress(ObjectMissingError):
             await note_details(bus, view, view.evaluations[best.round])
-    return await note_details(bus, view, newest)
+    # A run with visitors can go back to a round whose details it has deleted.
+    with contextlib.suppress(*[ObjectMissingError] * view.has.visitors):
+        return await note_details(bus, view, newest)
+    return None
 
 
 async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated) -> EvaluationDetails | None:

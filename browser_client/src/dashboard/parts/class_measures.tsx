@@ -4,6 +4,7 @@ import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } 
 import { CLASS_MEASURE_KEYS } from '../../runs/criterion';
 import { displayName } from '../../runs/details';
 import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
+import { NO_LAST_ROUND } from '../../schemas/generated/events';
 import { useDetails } from '../context';
 import { capital, counted, quantity, toDecimals } from '../format';
 import { metricBy, thingsOf } from '../metric';
@@ -25,7 +26,11 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
   const others = classes.length > MAX_CLASSES ? [...classes].sort((a, b) => b.examples - a.examples) : classes;
   const [shown, more] = useFirstRows([...new Set([...leading, ...others])], MAX_CLASSES, 'classes');
   if (details === null) {
-    return <p class="lead">{isLoading ? 'Loading …' : problem || 'The recording has no results by class.'}</p>;
+    const why =
+      view.rounds_planned === NO_LAST_ROUND
+        ? 'A run without a last round keeps these only for its latest rounds.'
+        : problem;
+    return <p class="lead">{isLoading ? 'Loading …' : why || 'The recording has no results by class.'}</p>;
   }
   const things = thingsOf(view.kind);
   const means = meansOf(classes);
