@@ -6,6 +6,7 @@ import re
 from zipfile import ZipFile
 
 import pytest
+from PIL import Image
 from playwright.async_api import Browser, expect
 
 from tests.browser.test_dashboard import AXE, go, problems_of
@@ -26,6 +27,10 @@ async def test_pages_and_commands_count_visitors_and_follow_the_shared_model(chr
     for at in range(5):
         await Visitor(url, token, f"browser-{at}").visit(20, 5)
     await shell.run("round", "start", "birds", "--from", "1")
+    watch = await shell.start("watch", "birds")
+    await watch.says("round 4: waiting for visitors: 0 of 2 places", within_s=300)
+    await watch.stop()
+    assert "no client" not in watch.said
     await Visitor(url, token, "late").visit(10, 1)
 
     page = await chromium.new_page(viewport={"width": 375, "height": 800})
@@ -63,5 +68,12 @@ async def test_pages_and_commands_count_visitors_and_follow_the_shared_model(chr
     await expect(page.get_by_role("alert")).to_contain_text("does not mask updates")
     await expect(page.locator("fedbus-client, #start")).to_have_count(0)
     await page.get_by_label("Only take part in protected runs").click()
-    await expect(page.locator("fedbus-client input[type=file]").first).to_be_attached()
+    Image.effect_noise((28, 28), 50).save(shell.folder / "photo.png")
+    page.set_default_timeout(300_000)
+    await page.locator("fedbus-client input[type=file]").first.set_input_files(shell.folder / "photo.png")
+    for name in ("Right", "Agree"):
+        await page.get_by_role("button", name=name, exact=True).click()
+    await expect(page.locator("[part~=version]")).to_contain_text("4", timeout=300_000)
+    await go(page, "runs/birds")
+    await expect(page.locator(".figure dd")).to_have_text(["91%", "7", "111", "26", "3"])
     await page.close()

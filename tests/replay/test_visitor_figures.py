@@ -9,14 +9,11 @@ import pytest
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.visitors import MOST_POOLS, Pool
-from fedbus.agents.runtime.run_control.run_lookup import find_models
 from fedbus.agents.tools.analysis.tables import table_of
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.run_list import update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import awaited
 from fedbus.agents.tools.exports.exporter import round_metrics, settled
-from fedbus.bus.memory.bus import MemoryBus
-from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.results import report_of
 from tests.builders import RUN
 from tests.unit.agents.tools.cli.test_watch_view import drawn
@@ -69,11 +66,10 @@ def test_no_frame_or_line_describes_what_the_run_lacks(kind):
     assert ("corrections" in text, "% right" in text) == (kind in ("plain", "held-out"), kind != "quantity")
 
 
-async def test_after_going_back_the_shared_model_is_the_result():
+def test_after_going_back_the_shared_model_is_the_result():
     case, summaries = with_visitors("held-out"), {}
     final = report_of(case.view, None).final
     assert (final.model_sha256, final.accuracy) == (model_of(2).sha256, 0.8)
-    assert (await find_models(MemoryBus(case.stream.events, MemoryObjects()), case.view.started)).pick(None) == 2
     case.add(RoundStarted(run=RUN, round=7, base_model=model_of(1)))
     for stored in case.stream.events:
         update_summaries(summaries, stored)

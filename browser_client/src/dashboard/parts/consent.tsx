@@ -104,7 +104,7 @@ const Folded = ({ title, items }: { title: string; items: readonly string[] }): 
 const unfoldCard = (element: Element | null): void => element?.closest('details')?.setAttribute('open', '');
 
 /** Show why the tab does not train for a run. If a helper's key has changed, ask whether to trust the new one. */
-function Obstacle({ terms, isOwn }: { terms: Terms | null; isOwn: boolean }): JSX.Element | null {
+export function Obstacle({ terms, isOwn }: { terms: Terms | null; isOwn: boolean }): JSX.Element | null {
   const { demands } = useModel().tab!;
   const { policy } = demands;
   const reason = obstacleOf(terms, policy, isOwn);
@@ -133,7 +133,7 @@ function Obstacle({ terms, isOwn }: { terms: Terms | null; isOwn: boolean }): JS
   );
 }
 
-function Demands(): JSX.Element {
+export function Demands(): JSX.Element {
   const { demands } = useModel().tab!;
   const { requiresProtection, pins } = demands.policy;
   const removePins = (): void => {
