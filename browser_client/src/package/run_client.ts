@@ -167,6 +167,7 @@ export class Client {
     if (this.#visitor !== null) return this.#visitor;
     const { Visitor } = await import('./visitor/visitor').catch(() => Promise.reject(fileMissing('client-visitor.js')));
     const owner = {
+      FedbusError,
       gateway: this.#gateway(),
       settings: { ...engineSettings(this.#options.device), makeWorker },
       options: this.#options,

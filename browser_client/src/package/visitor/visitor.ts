@@ -7,7 +7,7 @@ import type { Terms } from '../../privacy/policy';
 import type { SharedModel } from '../../schemas/generated/gateway';
 import { joinShards } from '../../training/safetensors';
 import type { ClientOptions, Offer, VisitorState } from '../api';
-import { FedbusError } from '../client';
+import type { FedbusError } from '../errors';
 import type { Gateway, RunLine, Survey } from '../offer';
 import { secretName, type Settings, Visit, type VisitState } from '../visit';
 import type { Keepable } from '../worker/messages';
@@ -23,6 +23,8 @@ const QUIET_POLLS = 5;
 
 /** The client for which a visitor works. */
 interface Owner {
+  /** An import of client.js would never end in a bundled page that awaits `add` at its top level. */
+  readonly FedbusError: typeof FedbusError;
   readonly gateway: Gateway;
   readonly settings: Settings;
   readonly options: ClientOptions;
@@ -77,7 +79,7 @@ export class Visitor {
 
   /** Ask for consent unless the visitor has given it, and keep the examples. Return whether they are kept. */
   async add(noun: string, examples: readonly Keepable[]): Promise<boolean> {
-    const { gateway } = this.owner;
+    const { gateway, FedbusError } = this.owner;
     const { run, started_at: runStart } = this.#run;
     const [{ open }] = await Promise.all([gateway.runs(true), this.#poll(), this.#store((ledger) => ledger)]);
     const line = open.find((line) => line.run === run && line.started_at === runStart);
@@ -124,6 +126,7 @@ export class Visitor {
 
   /** Change what is kept after all earlier changes, and act on the result. */
   #store(edit: (ledger: Ledger | null) => Ledger | null, added?: readonly Keepable[]): Promise<void> {
+    const { FedbusError } = this.owner;
     this.#unfinished += 1;
     const store = async (): Promise<void> => {
       try {
