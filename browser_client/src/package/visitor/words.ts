@@ -26,7 +26,7 @@ export function offerFor({ offer, own }: Agreement): Offer {
     ? despiteProtection(terms, noun)
     : [
         `Whoever runs that server may be able to reconstruct your ${noun} and answers from the change.`,
-        'Other visitors see, under an alias, your numbers, how and when your device trained, and the size and checksum ' +
+        'Other visitors see, under an alias, the two counts, how and when your device trained, and the size and checksum ' +
           `of your change. They also get each new model, which can reveal your ${noun}.`,
       ];
   const text = [
