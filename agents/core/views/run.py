@@ -184,7 +184,7 @@ class RunView(RunPhase):
         return next((data for data in reversed(self.evaluations.values()) if self.is_kept(data.round)), None)
 
     def is_kept(self, number: int) -> bool:
-        """Return whether a round is no later than the shared model, which an operator can set back."""
+        """Return whether a round is at most the shared round. Without visitors, all rounds are kept."""
         return self.visitors is None or number <= self.visitors.shared_round
 
     @property

@@ -1,4 +1,4 @@
-"""Count the visitors of a run and what they report, and follow which model their pages get.
+"""Count a run's visitors and their corrections, and track the shared model.
 
 ``browser_client/src/runs/visitors.ts`` does the same for the dashboard.
 """
@@ -18,7 +18,7 @@ POOLED_EXAMPLES, MOST_POOLS = 50, 40
 
 @dataclass
 class Pool:
-    """The rounds ``first`` to ``last``, whose models got ``right`` of ``count`` new examples right.
+    """The summed scores of consecutive rounds: ``right`` predictions out of ``count`` new examples.
 
     In a protected run, ``count`` is the number of updates, and ``right`` the noisy sum of their accuracies.
     """
@@ -30,7 +30,7 @@ class Pool:
 
 
 class VisitorsView:
-    """The visitors of one run. Nobody can check what they report.
+    """The visitors of one run. Their figures are unverified.
 
     Attributes:
         totals: the last ``judged`` and ``corrected`` of each visitor that has sent an update.

@@ -102,7 +102,7 @@ class RunModel:
         result: score of this model on the report half, if the run has a stop rule.
         labeller: name of the model that labelled the users' examples, if one did.
         scored_by: the real users who measured ``score``.
-        has_visitors: whether anybody could train the run.
+        has_visitors: whether the run learns from visitors.
     """
 
     run: str

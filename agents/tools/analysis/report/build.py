@@ -59,7 +59,7 @@ class RealUserReport(Frozen):
 
 
 class VisitorsReport(Frozen):
-    """What the visitors of a run have reported. Nobody can check it."""
+    """The unverified figures of a run's visitors."""
 
     count: int = Field(description="browsers that have sent an update")
     new_examples: int | None = Field(description="null in a protected run")
@@ -115,7 +115,7 @@ class RoundReport(_Figures, _Numbered):
     scored_by: tuple[str, ...] = optional((), "the real users whose scores are pooled")
     new_examples: int | None = optional(None, "examples that visitors report for the first time")
     corrections: int | None = optional(None, "those of them that the model got wrong")
-    went_back_to: int | None = optional(None, "the earlier round from whose model this round starts")
+    went_back_to: int | None = optional(None, "round of the starting model, if the operator went back")
 
 
 class FinalModel(_Figures):
