@@ -99,7 +99,7 @@ def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> Run
         sources["data"] = _path_of(data)
     if isinstance(model, str | os.PathLike):
         raw = sources.get("data", sources.get("like"))
-        raw = model if "visitors" in result else raw
+        raw = Path(model) if "visitors" in result else raw
         sources["model" if _is_pretrained(Path(model), raw) else "artifacts"] = os.fspath(model)
     elif model is not None:
         if not hasattr(model, "folder"):

@@ -75,5 +75,7 @@ def _table_fields(file: SchemaFile) -> dict[str, Any]:
     )
     # The columns that are left out would tell each site what the others have.
     table = file.table.model_copy(update={"columns": columns, "left_out": ()})
-    scaling = file.scaling and Scaling(mean=mean, deviation=deviation, columns=names)
+    # fedbus writes null for values that stay as they are. A schema that was written by hand lacks the field.
+    is_scaled = file.scaling or "scaling" not in file.model_fields_set
+    scaling = Scaling(mean=mean, deviation=deviation, columns=names) if is_scaled else None
     return {"classes": classes, "values": len(names), "table": table, "scaling": scaling}

@@ -140,7 +140,7 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     if not config.has_real_users:
         yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
     if config.visitors:
-        yield Notice("One hostile visitor can spoil each sum that it is in, unnoticed. Watch the scores.", True)
+        yield Notice("One hostile visitor can spoil each sum that it is in. Only `sources.held_out` shows that.", True)
     else:
         yield Notice("One hostile client can spoil a sum, so invite only people whom you know.")
     if config.steps.select == "mismatched":

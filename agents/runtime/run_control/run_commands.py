@@ -120,6 +120,13 @@ async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
         ConflictingEventError: the round was requested before with another quorum, deadline or fraction.
     """
     await check_round(bus, request.run, request.round)
+    # A round that is requested in advance could not go back any more.
+    is_early = request.round > 1 and request.base_model is None
+    if (is_early or request.fraction) and (await find_run(bus, request.run)).config.visitors:
+        raise RoundRefusedError(
+            f"the rounds of {request.run} have all their places, and follow each other automatically",
+            hint=f"to go back to an earlier model: fedbus round start {request.run} --from ROUND",
+        )
     return (await bus.publish(request)).created
 
 

@@ -23,13 +23,15 @@ from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_field
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
 from fedbus.data.class_names import read_class_names
-from fedbus.data.dataset import load_dataset
+from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
 from fedbus.data.preparing.options import Preparation
+from fedbus.data.tables.schema import schema_file
 
 DEFAULTS = {"rounds": NO_LAST_ROUND, "training": {"learning_rate_decay": 1.0}}
 """A late visitor teaches as much as an early one."""
-CLIPPING = {"clip_to_median": 1.0, "max_update_norm": 5.0, "over_norm": "clip"}
-"""Defaults of a plain run. The fixed norm limits a round in which most updates that change anything are hostile."""
+CLIPPING = {"clip_to_median": 1.0, "max_update_norm": 0.5, "over_norm": "clip"}
+"""Defaults of a plain run. A visitor who only confirms sends zeros, so a hostile update can be the median of the rest.
+The fixed norm is therefore about that of one correction."""
 _OTHER_SOURCES = ("data", "partition", "sites", "code", "initial", "python")
 
 
@@ -51,31 +53,43 @@ def prepare_for_visitors(request: RunRequest, folder: Path, listener: Preparatio
         raise WrongUsageError(f"`sources.held_out={held_out}` does not exist", hint="name labelled examples")
     settings = tables_merged(DEFAULTS | ({} if request.settings.get("protection") else CLIPPING), request.settings)
     settings = tables_merged(settings, {"visitors": {"has_held_out": bool(held_out)}})
-    # Find wrong settings before the slow work. The default model has no batches, and the run's model may have them.
-    resolve_choices({**settings, "training": {}}, request.folder, request.origin)
+    # Find wrong settings before the slow work. Training and strategy depend on the model.
+    resolve_choices({**settings, "training": {}, "strategy_settings": {}}, request.folder, request.origin)
     artifacts = _artifacts(request, listener)
     manifest = load_manifest(artifacts)
     for path, value, benefit in recommended_settings(settings, DEFAULT_USERS_DATA, artifacts):
+        if path == "strategy":
+            # With the few examples of a round, these strategies learn much less than FedAvg.
+            continue
         listener.note(f"this model uses `{all_settings()[path].key}={value}`, which {benefit}")
         settings = tables_merged(settings, nested({path: value}))
     run = resolve_choices(settings | {"sources": {"artifacts": artifacts}}, where=request.origin)
     sources = SiteSources(artifacts, manifest, dataset_fields(like) if like else {"classes": manifest.model.classes})
-    if held_out is None:
-        return replace(run, sources=sources)
-    if is_raw(held_out):
-        table = like if sources.fields.get("table") else None
-        preparation = Preparation(held_out, folder, model=None if table else artifacts, like=table)
+    return replace(run, sources=replace(sources, held_out=held_out and _held_out(held_out, sources, folder, listener)))
+
+
+def _held_out(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:
+    """Return labelled examples, encoded as visitors encode theirs."""
+    table, scaling = sources.fields.get("table"), sources.fields.get("scaling")
+    if is_raw(path):
+        preparation = Preparation(path, folder / HELD_OUT, model=sources.artifacts)
+        if table:
+            (like := folder / SCHEMA_NAME).write_bytes(schema_file(table, scaling).to_json())
+            preparation = replace(preparation, model=None, like=like)
         with listener.reading(preparation) as progress:
-            dataset = prepare_data(preparation, progress=progress).datasets[-1]
+            data = prepare_data(preparation, progress=progress)
+        for line in data.notes:
+            listener.note(line)
+        dataset = data.datasets[-1]
     else:
-        dataset = load_dataset(held_out)
-    check_fit(manifest, dataset, held_out)
-    check_labelled(dataset, held_out, range(len(dataset)), "evaluation needs")
-    if dataset.manifest.scaling != sources.fields.get("scaling"):
+        dataset = load_dataset(path)
+    check_fit(load_manifest(sources.artifacts, verify=False), dataset, path)
+    check_labelled(dataset, path, range(len(dataset)), "evaluation needs")
+    if dataset.manifest.scaling != scaling:
         raise DataMismatchError(
-            f"{held_out} is standardised differently than the visitors' rows", hint="pass its schema as `sources.like`"
+            f"{path} is standardised differently than the visitors' rows", hint="pass its schema as `sources.like`"
         )
-    return replace(run, sources=replace(sources, held_out=dataset))
+    return dataset
 
 
 def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:

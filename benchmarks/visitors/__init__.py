@@ -1,0 +1,1 @@
+"""Measure what visitors teach a model: in real tabs, and in many rounds without a broker."""
