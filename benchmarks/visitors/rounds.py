@@ -23,6 +23,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.driver import Driver
 from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
@@ -36,6 +37,11 @@ from fedbus.run_settings import request_of
 PLACES = 5
 Labelled = tuple[NDArray[Any], NDArray[np.int64]]
 """Examples and their classes."""
+
+
+def prepared(artifacts: Path, **settings: Any) -> PreparedRun:
+    """Return the run of ``fedbus run start --visitors 5``."""
+    return RunPreparer().prepare(replace(request_of({"visitors": PLACES, **settings}, None, artifacts), is_live=True))
 
 
 class Crowd(Driver):
@@ -74,8 +80,7 @@ class Crowd(Driver):
         """
         bus = MemoryBus(EventLog(self.now), MemoryObjects())
         self.objects = bus.objects
-        request = replace(request_of({"visitors": PLACES, **settings}, None, self._artifacts), is_live=True)
-        run = RunPreparer().prepare(request)
+        run = prepared(self._artifacts, **settings)
         started = await start_run(bus, "bench", run.config, run.sources)
         self._plan_state, self._rounds, self._events = RunState(started), RunAggregation(started), list[Payload]()
         await self.publish(RoundStarted(run="bench", round=1))

@@ -65,7 +65,9 @@ def prepare_for_visitors(request: RunRequest, folder: Path, listener: Preparatio
         settings = tables_merged(settings, nested({path: value}))
     run = resolve_choices(settings | {"sources": {"artifacts": artifacts}}, where=request.origin)
     sources = SiteSources(artifacts, manifest, dataset_fields(like) if like else {"classes": manifest.model.classes})
-    return replace(run, sources=replace(sources, held_out=held_out and _held_out(held_out, sources, folder, listener)))
+    if held_out is not None:
+        sources = replace(sources, held_out=_held_out(held_out, sources, folder, listener))
+    return replace(run, sources=sources)
 
 
 def _held_out(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:

@@ -33,7 +33,7 @@ export function explain(offer: Offer, policy: Policy, own: string | null): Wordi
       if (own !== null)
         return only(`Your ${own} are used for a run only after you have seen its terms here and agreed.`);
       return only(
-        'There is no active run. If you start now, the tab trains for the next one, on examples from the server.',
+        'There is no active run for this tab. If you start now, the tab trains for the next one, on examples from the server.',
         whyRefused(null, policy) !== null
           ? 'The tab refuses runs that do not mask updates.'
           : `If that run is not protected, ${PLAIN_RUN_WARNING}.`,

@@ -37,7 +37,11 @@ export interface Verdicts {
 }
 
 /** Add the new examples to a visitor's totals. Only an example's first prediction counts as right or wrong. */
-export function withVerdicts(metrics: UpdateMetrics, { labels, verdicts }: OwnExamples, kind: string): UpdateMetrics {
+export function withVerdicts(
+  metrics: UpdateMetrics,
+  { labels, verdicts }: OwnExamples,
+  isEstimate: boolean,
+): UpdateMetrics {
   if (verdicts === undefined) return metrics;
   const wrong = verdicts.wasWrong.map((was, at) => was ?? metrics.predictions[at] !== labels[at]);
   const added = wrong.filter((_, at) => verdicts.wasWrong[at] === null);
@@ -46,7 +50,7 @@ export function withVerdicts(metrics: UpdateMetrics, { labels, verdicts }: OwnEx
     mismatched_images: wrong.filter(Boolean).length,
     judged: verdicts.judged + added.length,
     // An estimate is neither right nor wrong.
-    corrected: kind === 'regression' ? 0 : verdicts.corrected + added.filter(Boolean).length,
+    corrected: isEstimate ? 0 : verdicts.corrected + added.filter(Boolean).length,
   };
 }
 

@@ -128,7 +128,9 @@ export class TaskRunner {
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
     const metrics = {
-      ...(own ? withVerdicts(result.metrics, own, spec.kind) : result.metrics),
+      ...(own
+        ? withVerdicts(result.metrics, own, 'quantity' in manifest.model && Boolean(manifest.model.quantity))
+        : result.metrics),
       fetch_s: (ready - started) / 1000,
     };
     const upload = await pack({ ...result, metrics }, own !== null);

@@ -219,7 +219,9 @@ export function describeClient(view: ClientView, isIdle: boolean): string {
   if (!running) return 'Paused. The tab takes no new tasks.';
   if (speedReason === '') return 'Loading the training engine and measuring its speed.';
   if (connection !== 'open') return 'Connecting to the gateway.';
-  return isIdle ? 'There is no active run. The tab trains as soon as the next one starts.' : 'Waiting for a task.';
+  return isIdle
+    ? 'There is no active run for this tab. It trains as soon as the next one starts.'
+    : 'Waiting for a task.';
 }
 
 function activityOf(task: ActiveTask | null, download: ClientView['download']): string {

@@ -1,0 +1,103 @@
+"""Let visitors with phones correct a model in a page of another origin."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from PIL import Image
+from playwright.async_api import Browser, FilePayload, async_playwright
+from starlette.responses import HTMLResponse
+
+from benchmarks.common import OUT
+from benchmarks.visitors.rounds import PLACES, prepared
+from fedbus.agents.core.schemas.events import ModelPublished
+from fedbus.agents.runtime.run_control.run_commands import begin_run
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.runtime.web import listening, serving
+from fedbus.agents.tools.analysis.verify import verify_run
+from fedbus.agents.tools.system.chromium import FLAGS, find_chromium
+from fedbus.agents.tools.system.local_system import running_system
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.bus.client import Bus
+from fedbus.bus.schemas.tokens import new_token
+
+PAGE = """<!doctype html><meta name="viewport" content="width=device-width"><title>Birds</title>
+<body style="font-family: system-ui"><script type="module" src="{gateway}/client-element.js"></script>
+<fedbus-client gateway="{gateway}" token="{token}"></fedbus-client>"""
+WAIT_MS = 1_800_000
+WIDTH, HEIGHT = 390, 844
+
+
+async def visit(
+    browser: Browser, url: str, photos: Sequence[tuple[bytes, str]], turns: asyncio.Semaphore, shots: list[bytes]
+) -> None:
+    """Answer for each photo, and leave once all are counted. Photograph the first visit with a correction."""
+    async with turns, await browser.new_context(viewport={"width": WIDTH, "height": HEIGHT}, is_mobile=True) as context:
+        context.set_default_timeout(WAIT_MS)
+        page, is_shown = await context.new_page(), False
+        await page.goto(url)
+        for number, (file, label) in enumerate(photos):
+            await page.locator("input[type=file]").set_input_files(
+                FilePayload(name="bird.jpg", mimeType="image/jpeg", buffer=file)
+            )
+            await page.locator("[part~=right]").wait_for()
+            is_right = await page.locator("[part~=answer]").inner_text() == label
+            if not (number or is_right or shots):
+                is_shown, shots[:] = True, [b""]
+                shots[0] = await page.screenshot()
+            # A new model can change the answer at any time, so the visitor always names the class.
+            await page.get_by_role("button", name="Wrong", exact=True).click()
+            await page.get_by_role("searchbox").fill(label)
+            await page.locator("[part~=choices]").get_by_role("button", name=label, exact=True).click()
+            if number == 0:
+                await (agree := page.get_by_role("button", name="Agree")).scroll_into_view_if_needed()
+                if is_shown:
+                    shots.append(await page.screenshot())
+                await agree.click()
+            await page.locator("[part~=example]").nth(number).wait_for()
+        counted = page.locator("[part~=example]").filter(has_text="✓")
+        await counted.first.wait_for()
+        # Later answers count in the next round, which the last visitors cannot fill.
+        while turns.locked() and await counted.count() < len(photos):  # noqa: ASYNC110
+            await asyncio.sleep(0.5)
+        if is_shown:
+            shots.append(await page.screenshot())
+        print(f"a visitor leaves: {await counted.count()} of {len(photos)} answers are counted", flush=True)
+
+
+async def teach_in_tabs(artifacts: Path, photos: Sequence[tuple[bytes, int]], tabs: int) -> list[bytes]:
+    """Return the base model and that of each round, after so many visits. Write ``visitor.jpg``."""
+    run, classes, shots = prepared(artifacts), load_manifest(artifacts, verify=False).model.classes, list[bytes]()
+    with tempfile.TemporaryDirectory() as folder, listening("127.0.0.1", 0, hint="") as listener:
+        origin = os.environ["FEDBUS_GATEWAY_ORIGINS"] = listener.url.replace("127.0.0.1", "localhost")
+        async with (
+            running_system(Path(folder), Path(folder, "logs"), gateway_port=0) as system,
+            Bus.connect(system.connection.settings(), name="bench", wait_s=10) as bus,
+            async_playwright() as playwright,
+            await playwright.chromium.launch(executable_path=find_chromium(), args=FLAGS) as browser,
+        ):
+            token, record = new_token("train", run="birds")
+            await bus.tokens.put(record)
+            started = await begin_run(bus, "birds", run.config, run.sources, first_round=True)
+            page, turns = (
+                HTMLResponse(PAGE.format(gateway=system.connection.gateway_url, token=token)),
+                asyncio.Semaphore(PLACES),
+            )
+            async with serving(page, listener, stop=asyncio.Event()):
+                named = [(file, classes[at]) for file, at in photos]
+                await asyncio.gather(*(visit(browser, origin, named[at::tabs], turns, shots) for at in range(tabs)))
+            if problems := (await verify_run(bus, "birds")).problems:
+                raise SystemExit(f"the run does not verify: {problems[0]}")
+            events = [stored.event.data for stored in await events_so_far(bus, "birds", ModelPublished)]
+            refs = [started.base_model, *(data.model for data in events if isinstance(data, ModelPublished))]
+            models = [await bus.objects.get(ref) for ref in refs]
+    picture = Image.new("RGB", (3 * WIDTH, HEIGHT))
+    for number, shot in enumerate(shots):
+        picture.paste(Image.open(io.BytesIO(shot)), (number * WIDTH, 0))
+    picture.save(OUT / "visitor.jpg", quality=85)
+    return models
