@@ -21,6 +21,7 @@ from fedbus.agents.runtime.run_control.run_commands import cancel_run, go_back
 from fedbus.agents.tools.analysis.verify import verify_run
 from tests.browser.any_page import HELPERS, PERCEPTRON, School, Visitor, school_with_site
 from tests.browser.test_element import NOT_A_PICTURE, button, check_accessibility, page_with, pictures
+from tests.conftest import wait_for
 from tests.visitors import Visitor as Scripted
 from tests.visitors import start_visitor_run
 
@@ -72,6 +73,10 @@ def messages_of(visitor: Visitor) -> list[dict[str, Any]]:
     """Return what the page has sent. A small update is one frame, with its message before its values."""
     frames = visitor.frames
     return [json.loads(f if isinstance(f, str) else f[12 : 12 + int.from_bytes(f[4:12], "little")]) for f in frames]
+
+
+def names_of(visitor: Visitor) -> list[str]:
+    return [each["client"] for each in messages_of(visitor) if each["type"] == "hello"]
 
 
 def metrics_of(visitor: Visitor, *names: str) -> list[tuple[Any, ...]]:
@@ -146,11 +151,17 @@ async def test_a_visitor_returns_to_their_photos_and_a_newer_model(school: Schoo
         await expect(part(page, "verdict")).to_contain_text("The new model says")
         await go_back(school.system.bus, "return", 1)
         await expect(part(page, "version")).to_have_text("Version 1")
-        assert len({each["client"] for each in messages_of(visitor) if each["type"] == "hello"}) == 1
 
         await button(page, "Delete all").click()
         await expect(part(page, "kept")).to_be_hidden()
-        assert await page.evaluate(STORED) == 0
+        assert await page.evaluate(STORED) == 1, "only the name and the totals stay"
+
+        await chooser.set_input_files(pictures("bag")[0])
+        await button(page, "Right").click()
+        greetings = len(names_of(visitor))
+        await button(page, "Agree").click()
+        await wait_for(lambda: len(names_of(visitor)) > greetings, within_s=120)
+        assert len(set(names_of(visitor))) == 1
 
 
 async def test_two_tabs_are_one_visitor_whose_examples_count_three_times(school: School, chromium: Browser) -> None:
@@ -247,6 +258,8 @@ async def test_a_visitor_corrects_a_text_among_many_classes(school: School, chro
         await button(page, "<b>771").click()
         await button(page, "Agree").click()
         await expect(part(page, "example")).to_contain_text("<i>win a free prize<b>771✓ counted")
+        await page.evaluate(SCRIPT, [other.url, other.token])
+        assert await page.evaluate("client.add([' '], [0]).catch(({ message }) => message)") == "A text is empty."
     check_traffic(visitor)
 
 

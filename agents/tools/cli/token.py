@@ -164,7 +164,7 @@ def _how_to_use(token: str, record: TokenRecord, shared: str) -> list[str]:
         f"Everybody who has it can read the models and {shared} of {record.run}, and send updates (docs/security.md).",
     ]
     if record.limits.clients is None:
-        lines.append("Without --clients, its clients can take all connections of the gateway.")
+        lines.append("Without --clients, its clients can take all connections of the gateway. Try --clients 200.")
     return lines
 
 

@@ -173,7 +173,8 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
       {run.feed === null && model.api !== null && <Chip kind="file">from a file</Chip>}
       <span class="soft">
         <ExternalText>{statusText(view, currentRound(view))}</ExternalText>
-        {seconds !== null && `${view.finished_at === null ? ' ·' : ' after'} ${duration(seconds)}`}
+        {seconds !== null &&
+          `${view.finished_at === null ? (view.has.visitors ? ' · the run is open for' : ' ·') : ' after'} ${duration(seconds)}`}
         {left !== null && `, ${view.has_stop_rule ? 'at most ' : ''}${about(left)} to go`}
         {view.simulated?.devices && (
           <>

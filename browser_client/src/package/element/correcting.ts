@@ -132,7 +132,7 @@ export function correcting(
         return [h('p', 'text', {}, 'Your answer: ', h('strong', '', {}, String(shown.label)))];
       if (!client.state.visitor!.open) return [];
       if (value !== undefined) return [numberField(teach)];
-      const likely = best.map((one) => one.label);
+      const likely = best.slice(1).map((one) => one.label);
       const wrong = button('Wrong', () => go(...classField(model!.about, likely, teach)));
       return [
         h(
@@ -212,7 +212,7 @@ async function pictureOrText(example: Example, side?: number): Promise<Node | st
   if (example instanceof Blob) return (await thumbnail(example, side)) ?? '';
   const cells =
     typeof example === 'string' ? [example] : Object.values(example).map((cell) => (cell === '' ? null : cell) ?? '–');
-  return h('span', 'quote', {}, cells.join(' · '));
+  return h('span', 'quote', {}, cells.join(' · ').replace(/^(.{200}).+/su, '$1…'));
 }
 
 function numberField(teach: (value: number) => unknown): Node {

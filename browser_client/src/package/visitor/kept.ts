@@ -15,7 +15,7 @@ export interface Entry extends Omit<Keepable, 'content'> {
   wasWrong: boolean | null;
 }
 
-/** All that a browser knows about its visitor. It exists from their consent until they delete their last example. */
+/** All that a browser knows about its visitor. It outlasts the examples, or deleting them would earn another place. */
 export interface Ledger {
   /** A later run with the same name has another start, and must not get the examples. */
   readonly runStart: string;
@@ -78,9 +78,9 @@ export class Kept {
         if (!stored.delete(id)) store?.put(contents.get(id), [this.key, id]);
       }
       for (const id of stored) store?.delete([this.key, id]);
-      if (contents.size > 0) store?.put(ledger, this.key);
+      if (ledger) store?.put(ledger, this.key);
       else store?.delete(this.key);
-      return { ledger: contents.size > 0 ? ledger : null, contents };
+      return { ledger, contents };
     };
     const result = inStore(DATABASE, 'kept', (store) => ((this.#hasStorage = true), apply(store)));
     Object.assign(this, await result.catch((error) => (this.#hasStorage ? Promise.reject(error) : apply())));

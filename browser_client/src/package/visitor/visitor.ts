@@ -72,7 +72,7 @@ export class Visitor {
     this.#show();
     takeOver();
     for (; !signal.aborted; await sleep(POLL_MS)) {
-      const isWatched = this.#tab !== null || (this.#kept.ledger !== null && !document.hidden);
+      const isWatched = this.#tab !== null || (this.#kept.contents.size > 0 && !document.hidden);
       if (isWatched && (++this.#quietPolls < QUIET_POLLS || this.#quietPolls % QUIET_POLLS === 0)) await this.#poll();
     }
   }
@@ -86,7 +86,8 @@ export class Visitor {
     const asked = line && (await gateway.agreement([line], { run, noun }));
     if (!asked) throw new FedbusError('no_run', `the run ${run} ${line ? 'waits for its helpers' : 'is over'}`);
     const agreement = { ...asked, offer: offerFor(asked) };
-    const hasAgreed = JSON.stringify(agreement) === JSON.stringify(this.#kept.ledger?.agreement);
+    const hasAgreed =
+      this.#kept.contents.size > 0 && JSON.stringify(agreement) === JSON.stringify(this.#kept.ledger?.agreement);
     if (!hasAgreed && !(await this.owner.ask(agreement.offer))) return false;
     await this.#store((ledger) => {
       const entries = new Map(ledger?.entries.map((entry) => [entry.id, entry]));
@@ -107,8 +108,8 @@ export class Visitor {
 
   /** Delete one example, or all. */
   forget(id?: string): Promise<void> {
-    return this.#store((ledger) =>
-      ledger && id !== undefined ? { ...ledger, entries: ledger.entries.filter((entry) => entry.id !== id) } : null,
+    return this.#store(
+      (ledger) => ledger && { ...ledger, entries: ledger.entries.filter((entry) => entry.id !== (id ?? entry.id)) },
     );
   }
 

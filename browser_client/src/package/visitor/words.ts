@@ -17,7 +17,7 @@ export function offerFor({ offer, own }: Agreement): Offer {
   const { terms } = own!;
   const noun = own!.noun === 'images' ? 'photos' : own!.noun;
   const sends = [
-    `the change that this makes to the model${terms ? ', and how well the model did, both encrypted' : ''}`,
+    `what the model has learned from you, as a change of its numbers${terms ? ', and how well the model did, both encrypted' : ''}`,
     ...(terms ? [] : [`how many ${noun} you gave, and how many of them the model got wrong`]),
     'a random name for this browser, your network address and your type of browser',
     'how your device computes and how fast, when it trains, and whether that fails' + (terms ? '' : ' and why'),
@@ -26,15 +26,17 @@ export function offerFor({ offer, own }: Agreement): Offer {
     ? despiteProtection(terms, noun)
     : [
         `Whoever runs that server may be able to reconstruct your ${noun} and answers from the change.`,
-        'Other visitors see, under an alias, the two counts, how and when your device trained, and the size and checksum ' +
-          `of your change. They also get each new model, which can reveal your ${noun}.`,
+        `Other visitors get each new model, which can also reveal your ${noun}. They see these details under an alias, ` +
+          'but not your address, and only the size and a fingerprint of your change.',
       ];
   const text = [
-    `Your device trains the shared model on your ${noun} and answers. It does not upload them.`,
+    `Your device trains the shared model on your ${noun} and answers. It does not upload them, but a model can ` +
+      `reveal what it has learned. So use nothing private.`,
     [`It sends to ${new URL(offer.gateway).host}:`, ...sends].join('\n• '),
     ...unprotected,
-    `This browser keeps your ${noun}, your answers and the name until you delete them. It uses each in up to ` +
-      `${VISITOR_ROUNDS} rounds of training, also on later visits. Deleting does not take back what was sent.`,
+    `This browser keeps your ${noun} and answers until you delete them, and trains on each up to ${VISITOR_ROUNDS} ` +
+      'times, also on later visits. Deleting does not take back what was sent. The random name and the counts stay ' +
+      'until you clear this site’s data.',
   ];
   return { ...offer, sends, unprotected, text: text.join('\n\n') };
 }

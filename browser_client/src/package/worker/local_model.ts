@@ -115,6 +115,9 @@ export class LocalModel {
 
   /** Convert examples so that the browser can keep and delete each one. */
   async convertEach(request: ConvertRequest, call: Call): Promise<{ noun: string; each: Keepable[] }> {
+    if (request.examples.some((example) => typeof example === 'string' && example.trim() === '')) {
+      throw new InputError('examples', 'a text is empty', 'Type some words first.');
+    }
     const { noun, labels, names, shard: all } = await this.convert(request, call);
     const each: Keepable[] = [];
     for (const [at, shard] of splitShard(all).entries()) {
