@@ -10,6 +10,7 @@ from typing import Annotated, Any, TypeVar, get_args, get_origin
 
 import typer
 
+from fedbus.agents.core.schemas.run_config import MAX_ROUNDS
 from fedbus.agents.core.schemas.setting_list import Setting, all_settings, nested, settings_with_options
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.bus.schemas.values import MAX_USERS
@@ -18,6 +19,8 @@ C = TypeVar("C", bound=Callable[..., Any])
 _FOR_COMMANDS: Mapping[str, Mapping[str, Any]] = {
     # Only Python can simulate users without examples, of which there can be more.
     "users": {"limits": {"ge": 1, "le": MAX_USERS}},
+    # The declared limit stands for "no last round".
+    "rounds": {"limits": {"ge": 1, "le": MAX_ROUNDS}},
     # The names are checked against the invitations, after they are split at commas.
     "sites": {"value_type": tuple[str, ...]},
     "quorum.fraction": {

@@ -90,15 +90,15 @@ async def queue_up(visitor: Visitor) -> None:
 async def test_a_round_needs_different_visitors_and_weighs_them_by_their_examples(site):
     started = await site.start(3)
     first = site.visitor("first")
-    await first.visit(7, delta=along(0, 1, started))
+    await first.visit(7, delta=along(0, 0.25, started))
     async with first.connected():
         await queue_up(first)
         assert (await site.model_when(lambda model: model.places.taken)).round == 0
-        await site.visitor("second").visit(11, delta=along(1, 1, started))
-        await site.visitor("third").visit(13, delta=along(2, 1, started))
+        await site.visitor("second").visit(11, delta=along(1, 0.25, started))
+        await site.visitor("third").visit(13, delta=along(2, 0.25, started))
         assert (await first.receive(Assignment)).task.round == 2
 
-    assert (await site.change())[:3] == pytest.approx(np.array([7, 11, 13]) / 31, abs=1e-6)
+    assert (await site.change())[:3] == pytest.approx(0.25 * np.array([7, 11, 13]) / 31, abs=1e-6)
     assert (await first.model(site.run)).weights == (await site.event(ModelPublished)).model
     assert "first" not in (await site.event(UpdateSubmitted)).client
     await site.verify()
@@ -112,9 +112,9 @@ async def test_neither_a_claimed_number_of_examples_nor_a_large_update_wins_a_ro
         assert "1 to 20 own examples" in (await hostile.upload(place, await hostile.encoded(place, 21))).reason
     await hostile.visit(20, delta=along(0, -1024, started))
     for name in "abcd":
-        await site.visitor(name).visit(1, delta=along(0, 0.6, started))
+        await site.visitor(name).visit(1, delta=along(0, 0.3, started))
 
-    assert (await site.change())[0] == pytest.approx(0.6 * (4 - 2) / 6, abs=1e-6)
+    assert (await site.change())[0] == pytest.approx(0.3 * (4 - 2) / 6, abs=1e-6)
     await site.verify()
 
 

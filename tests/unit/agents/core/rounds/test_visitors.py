@@ -12,11 +12,12 @@ import fedbus
 from benchmarks.visitors.rounds import Crowd, in_groups
 from fedbus.agents.core.client_protocol.places import network_of
 from fedbus.agents.core.rounds.asynchronous import round_state
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA, PACKAGES
 from fedbus.agents.runtime.run_control.run_toml import as_toml
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
+from fedbus.data.sites.schema_files import read_schema
 from fedbus.run_settings import request_of
 from tests.builders import START, Stream, assigned, planned, run_started, submitted
 
@@ -77,6 +78,12 @@ def test_the_addresses_of_a_household_are_one_network():
 def test_settings_that_cannot_work_are_refused(settings, message):
     with pytest.raises(FedbusError, match=message):
         config_of(**settings)
+
+
+def test_the_schema_of_the_guide_is_scaled_by_its_ranges(tmp_path):
+    guide = (PACKAGES / "docs/guides/visitors.md").read_text()
+    (path := tmp_path / "schema.json").write_text(guide.split("```json")[1].split("```")[0])
+    assert read_schema(path)[0].scaling.mean == (25, 0, 0, 0)
 
 
 def test_a_simulation_has_no_visitors():
