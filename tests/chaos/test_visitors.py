@@ -26,11 +26,13 @@ from tests.visitors import Visitor, start_visitor_run
 
 pytestmark = pytest.mark.chaos
 PLACES, AT_ONCE = 5, 12
+STEP = 0.25
+"""The norm of each upload. It lies below the limit of the run, so the aggregator clips nothing."""
 UNREACHABLE = (OSError, EOFError, WebSocketException, httpx.HTTPError)
 
 
 class Crowd:
-    """Each upload moves its own parameter by 1, so the last model shows how often each has counted."""
+    """Each upload moves its own parameter by `STEP`, so the last model shows how often each has counted."""
 
     def __init__(self, url: str, token: str, parameters: int) -> None:
         self.url, self.token, self.parameters = url, token, parameters
@@ -66,7 +68,7 @@ class Crowd:
                         return
                     if upload is None:
                         axis = next(self._axes)
-                        upload = await visitor.encoded(place, delta=np.eye(1, self.parameters, axis)[0])
+                        upload = await visitor.encoded(place, delta=STEP * np.eye(1, self.parameters, axis)[0])
                         self.sent[digest := hashlib.sha256(upload.data).hexdigest()] = visitor.name, axis
                     if habit == "leaves unanswered":
                         await asyncio.gather(
@@ -117,7 +119,7 @@ async def test_no_update_is_lost_or_counted_twice(tmp_path, visitors):
     assert len(stored) == len(updates) == PLACES * last.round
     expected = np.zeros(crowd.parameters)
     expected[[crowd.sent[digest][1] for digest in stored]] = 1
-    np.testing.assert_allclose(PLACES * (after - before), expected, atol=1e-3)
+    np.testing.assert_allclose(PLACES * (after - before) / STEP, expected, atol=1e-3)
     assert max(Counter((update.round, crowd.sent[update.update.sha256][0]) for update in updates).values()) == 1
     assert (verdict.problems, dict(processes.restarts)) == ([], {"gateway": 2})
     print(f"{last.round} rounds, {len(crowd.sent)} uploads, {len(stored)} counted, {len(acknowledged)} acknowledged")
