@@ -387,7 +387,7 @@ async def element() -> None:
             await upload(name, f"users/{name}", 12)
         await page.locator("[part~=thumbnail]").nth(12 * len(TAUGHT) - 1).wait_for()
         await page.get_by_role("button", name="Train", exact=True).click()
-        await page.get_by_text("Trained.").wait_for()
+        await page.get_by_text("Trained. Now test").wait_for()
         await upload("Test", "held_out/sneaker", 1)
         await page.locator("[part~=best] span").first.wait_for()
         await page.mouse.move(0, 0)
