@@ -27,7 +27,7 @@ from tests.visitors import Visitor, start_visitor_run
 pytestmark = pytest.mark.chaos
 PLACES, AT_ONCE = 5, 12
 STEP = 0.25
-"""The norm of each upload. It lies below the limit of the run, so the aggregator clips nothing."""
+"""The L2 norm of each update. It is below `max_update_norm`, so the aggregator does not clip."""
 UNREACHABLE = (OSError, EOFError, WebSocketException, httpx.HTTPError)
 
 
