@@ -28,6 +28,7 @@ from fedbus.bus.process.files import check_output, sha256_of, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading
+from fedbus.data.findings import Finding
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, is_none
 from fedbus.data.tables.schema import QuantityLabel, Scaling, TableSchema, schema_file
 from fedbus.data.user_dataset import FORMS, TENSOR_ERRORS, form_name
@@ -118,7 +119,7 @@ class DatasetManifest(Frozen):
     `vocabulary` is the number of different token ids. Shorter texts are padded at their end.
 
     `table` is the schema of the table from which vectors were made. `grey_range` is set if images had more than 8 bits
-    per pixel.
+    per pixel. `findings` are those of the check of all datasets that were prepared together, worst first.
     """
 
     version: Literal[1] = 1
@@ -133,6 +134,7 @@ class DatasetManifest(Frozen):
     vocabulary: Annotated[int, Field(ge=2)] | None = Field(default=None, exclude_if=is_none)
     scaling: Scaling | None = Field(default=None, exclude_if=is_none)
     table: TableSchema | None = Field(default=None, exclude_if=is_none)
+    findings: tuple[Finding, ...] = Field(default=(), exclude_if=lambda findings: not findings)
     classes: tuple[ClassName, ...]
     images: tuple[ImageEntry, ...] = ()
     skipped: tuple[SkippedEntry, ...] = ()
