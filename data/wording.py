@@ -6,6 +6,8 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+OTHER_DATA = "docs/guides/other_data.md"
+"""Page of the manual on data that fedbus does not read or learn. Messages name it after "see"."""
 SHOWN_LENGTH = 40
 """Maximum characters of a cell in a message. A cell may have a whole text."""
 _FEW_NOTES = 3
