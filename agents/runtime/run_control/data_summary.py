@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict
 
 from fedbus.data.dataset import Dataset, DatasetManifest, SkippedEntry
+from fedbus.data.findings import Finding
 from fedbus.data.image_format import Size, as_size
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import (
@@ -118,6 +119,7 @@ class DataSummary(_Part):
         source_columns: names of the columns of a table of texts or images.
         skipped: some of the skipped files or rows. `skipped_count` is the number of all.
         notes: sentences about what was guessed, merged or left out.
+        findings: reasons to doubt what a model learns from the data, worst first.
         labels: labels of the examples below, which are rows with `header`, or texts, or images.
         photos: model and labeller, if the data are photos that were uploaded in the dashboard.
     """
@@ -140,6 +142,7 @@ class DataSummary(_Part):
     skipped: tuple[SkippedEntry, ...] = ()
     skipped_count: int = 0
     notes: tuple[str, ...] = ()
+    findings: tuple[Finding, ...] = ()
     labels: tuple[str, ...] = ()
     header: tuple[str, ...] = ()
     rows: tuple[tuple[str, ...], ...] = ()
@@ -182,6 +185,7 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
         skipped=skipped[:SHOWN_SKIPPED],
         skipped_count=len(skipped),
         notes=tuple(note for note in notes if table is None or not note.startswith(_REPEATED)),
+        findings=manifest.findings,
         **facts,
         **_examples(users),
     )

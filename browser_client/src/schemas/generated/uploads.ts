@@ -59,6 +59,16 @@ export type LeftOutColumn = Checked<typeof LeftOutColumn>;
 export const SkippedEntry = record({ source: text(), reason: text() });
 export type SkippedEntry = Checked<typeof SkippedEntry>;
 
+/** A reason to doubt what a model learns from a dataset. */
+export const Finding = record({
+  kind: text(),
+  evidence: text(),
+  advice: text(),
+  options: withDefault(list(text()), []),
+  doubtful: withDefault(flag, true),
+});
+export type Finding = Checked<typeof Finding>;
+
 /** Example images of one size. */
 export const Thumbnails = record({
   size: listOr(pair(integer(1)), integer(1)),
@@ -91,6 +101,7 @@ export const DataSummary = record({
   skipped: withDefault(list(SkippedEntry), []),
   skipped_count: withDefault(integer(0), 0),
   notes: withDefault(list(text()), []),
+  findings: withDefault(list(Finding), []),
   labels: withDefault(list(text()), []),
   header: withDefault(list(text()), []),
   rows: withDefault(list(list(text())), []),
