@@ -221,6 +221,12 @@ class Dataset:
             examples[part.first : part.first + part.count] = self._read(part, form)
         return examples
 
+    def thumbnails(self, side: int) -> NDArray[np.uint8]:
+        """Return every n-th pixel of all images, so that about `side` remain of the shorter side."""
+        form = self.manifest.form
+        step = max(1, min(form.shape[:2]) // side)
+        return np.concatenate([self._read(part, form)[:, ::step, ::step].copy() for part in self.manifest.parts])
+
     @property
     def images(self) -> NDArray[np.uint8]:
         """All examples as images uint8 [n, size, size, channels].

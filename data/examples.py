@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -14,9 +14,11 @@ from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.class_names import check_name_lengths, sorted_names
 from fedbus.data.dataset import DatasetManifest, ExampleFormat, ImageEntry, SkippedEntry, write_dataset
 from fedbus.data.errors import PreparationError
+from fedbus.data.findings import Finding
 from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.tables.content import series_of
 from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import CategoryColumn, Scaling, TableSchema, YesNoColumn
 from fedbus.data.user_dataset import form_name
 from fedbus.data.wording import listed
@@ -39,6 +41,7 @@ class Examples:
         skipped: rows of the source that gave no example.
         table: schema of the table that the vectors were made from.
         vocabulary: number of different token ids in texts to classify. 0 for windows of text and everything else.
+        origin: the rows that the examples were made from, if the source is a table.
     """
 
     values: NDArray[Any]
@@ -49,6 +52,8 @@ class Examples:
     skipped: tuple[SkippedEntry, ...] = ()
     table: TableSchema | None = None
     vocabulary: int = 0
+
+    origin: Origin | None = field(default=None, compare=False, repr=False)
 
     def __len__(self) -> int:
         return len(self.entries)
@@ -62,7 +67,9 @@ class Examples:
         """Return the examples at the indices, without `skipped`."""
         chosen = list(indices)
         entries = [self.entries[index] for index in chosen]
-        return replace(self, values=self.values[chosen], entries=entries, skipped=())
+        return replace(
+            self, values=self.values[chosen], entries=entries, skipped=(), origin=self.origin and self.origin.at(chosen)
+        )
 
     def divided(self, parts: Iterable[Iterable[int]]) -> list[Examples]:
         """Return the examples at the indices of each part. The first part lists the skipped rows."""
@@ -142,7 +149,7 @@ def with_classes(parts: Sequence[Examples], classes: Sequence[str] | None = None
 
 
 def write_examples(
-    directory: Path, examples: Examples, *, name: str, licence: str, notice: str = ""
+    directory: Path, examples: Examples, *, name: str, licence: str, notice: str = "", findings: Sequence[Finding] = ()
 ) -> DatasetManifest:
     """Write a dataset folder and return its manifest. Call `with_classes` first, which sets the classes."""
     form, shape, _ = examples.form
@@ -161,6 +168,7 @@ def write_examples(
         classes=examples.classes or (),
         scaling=examples.scaling,
         table=examples.table,
+        findings=tuple(findings),
         skipped=examples.skipped,
         **form_fields,
     )

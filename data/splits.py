@@ -1,4 +1,4 @@
-"""Decide which examples are held out: those of whole users if the data name users, and else random ones.
+"""Decide which examples are held out: the latest on request, whole users if the data name any, and else random ones.
 
 A model that has trained on a person recognises other examples of this person. An evaluation on these examples does not
 show how the model does for new persons.
@@ -7,14 +7,18 @@ show how the model does for new persons.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Literal
 
 import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.wording import Note, some_of
+from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.spellings import folded
+from fedbus.data.wording import Note, count_of, some_of
 
 MIN_USERS = 5
 """Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
@@ -22,6 +26,8 @@ TINY_CLASS_SIZE = 2
 """Largest number of examples of a class that a split may hold out completely, so that no user has any."""
 SMALL_CLASS_SHARE = 0.2
 """A class is small if it has less than this fraction of the examples of the most frequent class."""
+ROW = "row"
+"""Value of `--latest` that stands for the order of the source."""
 _MAX_DRAWS = 20
 """Most random choices of users that are tried. The first one that has all classes and the right size is taken."""
 _SIZE_TOLERANCE = 0.2
@@ -43,6 +49,7 @@ class Splitter:
         share: fraction of the examples to hold out, or None to hold out nothing.
         split: whether to hold out whole users. By default, they are held out if the data allow it.
         note: receives a sentence on the held-out users, or on users who are in both parts.
+        latest: the column of times whose latest examples are held out, or `ROW`.
     """
 
     share: float | None = None
@@ -50,7 +57,11 @@ class Splitter:
     split: Split | None = None
     note: Note = lambda sentence: None
 
-    def indices(self, users: Sequence[str | None], labels: Sequence[str | None]) -> tuple[list[int], ...]:
+    latest: str | None = None
+
+    def indices(
+        self, users: Sequence[str | None], labels: Sequence[str | None], origin: Origin | None = None
+    ) -> tuple[list[int], ...]:
         """Return the shuffled indices of the examples for training, followed by the held-out ones if there is a share.
 
         `users` and `labels` have the user and the class of each example. No part is empty. Raises PreparationError if
@@ -62,6 +73,16 @@ class Splitter:
             return (order,)
         if len(order) < 2:
             raise PreparationError(f"{len(order)} examples cannot be split")
+        if self.latest is not None:
+            times = _places(users, labels) if self.latest == ROW else _times(origin, self.latest)
+            # Examples of one time stay together. Those without a time are for training.
+            steps, counts = np.unique(times[~np.isnan(times)], return_counts=True)
+            if len(steps) < 2:
+                raise PreparationError(f"all examples have the same {self.latest}", hint="correct --latest")
+            later = counts.sum() - counts.cumsum()[:-1]
+            is_late = (times > steps[np.abs(later - self.share * len(order)).argmin()]).tolist()
+            self.note(f"held out the latest {np.mean(is_late):.0%} of the examples, by {self.latest}")
+            return [at for at in order if not is_late[at]], [at for at in order if is_late[at]]
         owners = owners_of(users) if any(users) else []
         if held := self.held_out_users(counts_of(owners, labels) if owners else {}):
             return [at for at in order if owners[at] not in held], [at for at in order if owners[at] in held]
@@ -111,6 +132,46 @@ class Splitter:
             self.note(f"too few users have these classes to hold out one of them: {some_of(missing)}")
         if len(counts) > users:
             self.note(f"examples without a user ({len(counts) - users:,}) were split at random")
+
+
+def _times(origin: Origin | None, column: str) -> NDArray[np.float64]:
+    """Return the time of each example, or raise a FedbusError if the column has none."""
+    hint = f"if the source is in the order of time, use --latest {ROW}"
+    if origin is None:
+        raise PreparationError(f"the source is no table, so it has no column {column!r}", hint=hint)
+    column = next((name for name in origin.contents if folded(name) == folded(column)), column)
+    origin.contents.table.column(column, "--latest")
+    content = origin.contents[column]
+    if content.kind == "words" or content.numbers.ndim > 1:
+        raise PreparationError(f"the cells of {column} are neither dates nor single numbers", hint=hint)
+    return content.numbers[origin.rows].astype(np.float64)
+
+
+def _places(users: Sequence[str | None], labels: Sequence[str | None]) -> NDArray[np.float64]:
+    """Return the place of each example in its series, from 0 to 1. Sorted classes are separate series of a user."""
+    pairs = list(zip(users, labels, strict=True))
+    is_sorted = sum(1 for _ in groupby(pairs)) < 2 * len(set(pairs))
+    series: defaultdict[Hashable, list[int]] = defaultdict(list)
+    for at, key in enumerate(pairs if is_sorted else users):
+        series[key].append(at)
+    places = np.empty(len(pairs))
+    for rows in series.values():
+        places[rows] = (np.arange(len(rows)) + 0.5) / len(rows)
+    return places
+
+
+def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) -> list[list[int]]:
+    """Return the indices that each part keeps if one of all examples with the same key remains.
+
+    It is a random one, so that the parts keep their shares. Raises PreparationError if a part becomes empty.
+    """
+    places = [(key, part, at) for part, own in enumerate(keys) for at, key in enumerate(own)]
+    kept = {places[at][0]: places[at][1:] for at in np.random.default_rng([seed, 1]).permutation(len(places))}
+    indices = [sorted(at for own, at in kept.values() if own == part) for part in range(len(keys))]
+    if not all(indices):
+        raise PreparationError(f"only {len(kept)} examples are distinct, too few to split", hint="add more examples")
+    note(f"left out {count_of(len(places) - len(kept), 'repeated example')}")
+    return indices
 
 
 def note_common_users(training: Iterable[str | None], held_out: Iterable[str | None], note: Note) -> None:

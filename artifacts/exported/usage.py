@@ -336,10 +336,17 @@ decimal, thousands = sorted("{",." if schema.decimal == "," else ".,"}", key=sig
         if any(isinstance(column, NumberColumn) and column.unit for column in schema.columns):
             encode += """
     cell = cell.replace(column.get("unit", ""), "")"""
+        has_codes = any(isinstance(column, NumberColumn) and column.gap_codes for column in schema.columns)
+        codes = (
+            has_codes
+            * """
+    if value in column.get("gap_codes", []):
+        return [column["gap"]]"""
+        )
         # Only signs before three digits are removed, so 72,5 in the wrong notation does not become 725.
         encode += rf"""
     cell = re.sub(re.escape(thousands) + r"(?={_GROUPS})", "", cell)
-    value, low, high = float(cell.replace(decimal, ".").strip("%€$£ ")), column["low"], column["high"]
+    value, low, high = float(cell.replace(decimal, ".").strip("%€$£ ")), column["low"], column["high"]{codes}
     if max(low - value, value - high) > {_FAR} * (high - low) or 0 < {_FAR} * value < low:
         print(f"row {{number}}: {{column['name']}} is read as {{value:g}}, far outside {{low:g}} to {{high:g}};",
               f"check its unit, and write {{decimal!r}} as the decimal sign")

@@ -34,6 +34,7 @@ from fedbus.data.dataset import (
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, as_size
 from fedbus.data.images.decoding import Levels, open_upright, read_image, read_levels, read_shape
+from fedbus.data.tables.origin import Origin
 from fedbus.data.wording import Progress, some_of
 
 FLUSH_BYTES = 16 * 1024 * 1024
@@ -56,13 +57,21 @@ _MEASURED_IMAGES = 50
 class ImageSource:
     """An image to prepare: its unique name, and its class and user if known.
 
-    `open` returns its file or its bytes, or raises ImageFileError.
+    `open` returns its file or its bytes, or raises ImageFileError. If a table has named it, `row` is its index in
+    `origin`.
     """
 
     name: str
     label: str | None
     open: Callable[[], Path | IO[bytes]]
     user: str | None = None
+    row: int = field(default=0, compare=False)
+    origin: Origin | None = field(default=None, compare=False, repr=False)
+
+
+def origin_of(sources: Sequence[ImageSource]) -> Origin | None:
+    """Return the rows of images, if a table has named them."""
+    return sources[0].origin.at([source.row for source in sources]) if sources and sources[0].origin else None
 
 
 @dataclass(frozen=True)

@@ -9,6 +9,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from functools import cached_property, partial
 from pathlib import Path
 from statistics import median
@@ -98,7 +99,7 @@ def folder_sources(
         folder: the folder to search. Hidden and system files below it are skipped.
         leave_out: another folder to skip, because a dataset may be written into `folder` itself.
         classes_from: level of the folders that are the classes. 1 is the level directly below `folder`.
-        without: names of folders to skip, such as "masks".
+        without: names of folders to skip, such as "masks", or patterns of files, such as "*_mask*".
         note: called with a sentence about skipped files, and about the classes and users if there was a choice.
 
     Raises PreparationError if the folder does not exist, or contains no folder with a name in `without`. Raises
@@ -115,8 +116,13 @@ def folder_sources(
         names = sorted({path.name for path in hidden})
         note(f"hidden and system files and folders that were skipped: {len(hidden)} ({some_of(names)})")
     for name in without:
-        _check_left_out(folder, name, {part for file in files for part in file[0].parts[:-1]})
-        files = [file for file in files if name not in file[0].parts[:-1]]
+        kept = [file for file in files if name not in file[0].parts[:-1] and not fnmatchcase(file[0].name, name)]
+        if len(kept) == len(files):
+            raise PreparationError(
+                f"{folder} has no folder {name} to leave out, and no such file", hint="see --without"
+            )
+        if not (files := kept):
+            raise PreparationError(f"--without {name} leaves no file of {folder}", hint="correct --without")
     roles = folder_roles([relative for relative, _, _ in files], classes_from, note)
     sources = []
     for relative, path, problem in files:

@@ -17,7 +17,7 @@ from typing import Any, Literal, get_args, get_origin, get_type_hints
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.writing import PHOTO_SIZE
-from fedbus.data.splits import MIN_USERS, Split
+from fedbus.data.splits import MIN_USERS, ROW, Split
 from fedbus.data.tables.label import LabelMarks
 from fedbus.data.tables.notation import Decimal
 from fedbus.data.tables.table import Table
@@ -28,7 +28,7 @@ DEFAULT_TOKENS = 64
 """Default length of a window of text, in tokens."""
 TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")
 """Options that have an effect on text files."""
-_COMMON_OPTIONS = ("split", "read_as")
+_COMMON_OPTIONS = ("split", "latest", "distinct", "read_as")
 """Options that are allowed for every source."""
 _FOLDERS, _TABLES, _TEXTS = "Folders of images or texts", "Tables", "Texts"
 
@@ -91,6 +91,12 @@ class SourceOptions:
         "What a fraction holds out if the data name users: whole users, or some examples of every user.",
         f"by-user with at least {MIN_USERS} users",
     )
+    latest: str | None = _option(
+        f"Column with dates or times, of which a fraction holds out the latest. '{ROW}' holds out the last examples of "
+        "each user, or of each class if the source is sorted by class.",
+        metavar="COLUMN",
+    )
+    distinct: bool = _option("Keep one of all examples with the same values and label.", default=False)
     classes_from: int | str | None = _option(
         "Level of the folders that are the classes: 1 for those directly below the source. 1+2 joins the names on two "
         "levels.",
@@ -99,16 +105,28 @@ class SourceOptions:
         metavar="LEVEL",
     )
     label: str | None = _option(
-        "Column with the labels.", "label, class, target or y, or the only column that may be", _TABLES
+        "Column with the labels. A+B+C joins columns that each mark one class.",
+        "label, class, target or y, or the only column that may be",
+        _TABLES,
     )
     user: str | None = _option("Column with the user of each row, such as the patient.", group=_TABLES)
     column: Sequence[str] = _option("Column with input values.", "all that tell a model something", _TABLES, default=())
-    without: Sequence[str] = _option("Column to leave out, or name of folders of images.", group=_TABLES, default=())
+    without: Sequence[str] = _option(
+        "Column to leave out, name of folders of images, or pattern of their files such as '*_mask*'.",
+        group=_TABLES,
+        default=(),
+    )
     standardise: bool | None = _option(
         "Scale each column of numbers to mean 0 and standard deviation 1.", "yes without --artifacts", _TABLES
     )
     gaps: Literal["skip", "fill"] | None = _option(
         "Rows with missing numbers: skip them, or fill in the mean of the column.", "skip", _TABLES
+    )
+    gap_code: Sequence[str] = _option(
+        "Number that stands for a missing value: -9 in all inputs, or pressure=0 in one column.",
+        group=_TABLES,
+        default=(),
+        metavar="[COLUMN=]NUMBER",
     )
     predict: Literal["classes", "quantity"] | None = _option(
         "Whether a model predicts one of several classes or a quantity.", "the labels decide", _TABLES

@@ -28,6 +28,7 @@ from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.tables.label import usual_label
+from fedbus.data.tables.marks import is_gap
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, some_of
@@ -110,8 +111,12 @@ def _describe_lack(training: Part, other: Part, options: SourceOptions) -> str:
         training = training.naming(options.column_names)
         other = other.naming(training.columns)
         label = options.label or training.label or usual_label(training.columns) or ""
-        if label in other.columns and other.columns[label].ndim == 1 and not any(other.texts(label, "--label")):
-            return "labels"
+        if label in other.columns and other.columns[label].ndim == 1:
+            found = set(filter(None, other.texts(label, "--label")))
+            # Competitions also hide the labels behind a mark.
+            is_mark = len(found) == 1 and all(is_gap(text) or text.startswith("-") for text in found)
+            if not found or (is_mark and found.isdisjoint(training.texts(label, "--label"))):
+                return "labels"
         needed = [label] if label in training.columns else list(training.columns)
         missing = [name for name in needed if name not in (*other.columns, training.user, *options.without)]
         return f"column {missing[0]}" if missing else ""

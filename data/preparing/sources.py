@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+import numpy as np
 from pydantic import ValidationError
 
 from fedbus.bus.schemas.problems import describe_error
@@ -32,16 +33,30 @@ from fedbus.data.preparing.options import TEXT_OPTIONS, SourceOptions
 from fedbus.data.preparing.parts import Part, choose_parts, merge_parts, read_json_parts
 from fedbus.data.preparing.table_images import image_sources, images_of, named_images
 from fedbus.data.preparing.table_rows import labels_of, users_of, vectors_like, vectors_of
-from fedbus.data.preparing.table_use import TableUse, find_use, note_user_column
+from fedbus.data.preparing.table_use import TableUse, find_use, likely_notation
 from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, split_windows, texts_of, without_labels
 from fedbus.data.splits import Splitter
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.recoding import with_joined_label
 from fedbus.data.tables.schema import QuantityLabel, Scaling, SchemaFile, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import open_tokenizer
 from fedbus.data.wording import Note, count_of, some_of
 
 _SOURCES_TEXT = "a folder of images, a table (CSV, Excel, JSON, NPZ …), a text file, or a folder of tables or texts"
-_TABLE_OPTIONS = ("label", "user", "column", "without", "standardise", "gaps", "predict", "decimal", "dates")
+_TABLE_OPTIONS = (
+    "label",
+    "user",
+    "column",
+    "without",
+    "standardise",
+    "gaps",
+    "gap_code",
+    "predict",
+    "decimal",
+    "dates",
+)
 _READING_OPTIONS = ("encoding", "sheet", "label_marks")
 _OPTIONS: dict[str, Sequence[str]] = {
     "rows": _TABLE_OPTIONS,
@@ -169,13 +184,11 @@ def read_sources(
         if isinstance(content, Table):
             for sentence in content.notes:
                 note(sentence)
-            content = content.naming(options.column_names)
+            content = with_joined_label(content.naming(options.column_names), options.label)
             path = Path(content.source)
             folder = path if path.is_dir() else path.parent
             use = use or find_use(content, options, folder, note=note)
             options.reject_except((*_OPTIONS[use.kind], *_READING_OPTIONS), f"the table {content.source}")
-            if not found and use.user is None:
-                note_user_column(content, options, note)
             found.append(_part_for_use(content, use, options, folder, note, is_first=not found))
         else:
             found.append(content)
@@ -212,12 +225,13 @@ def examples_of(
             "one source has texts, the other a table or images", hint="hold out examples of the same kind"
         )
     contents = [content] if other is None else [content, other]
-    splitter = Splitter(share, seed, options.split, note)
+    splitter = Splitter(share, seed, options.split, note, options.latest)
     known = like.manifest.classes if like is not None and like.manifest is not None else classes
     if isinstance(content, Table):
         schema = None if like is None else like.table
         if schema is None:
-            parts = vectors_of(content, options, splitter, classes=classes, values=values, note=note)
+            held = other if isinstance(other, Table) else None
+            parts = vectors_of(content, options, splitter, classes=classes, values=values, other=held, note=note)
         else:
             parts = _split(vectors_like(content, schema, options, skip_unknown=True, note=note), splitter)
         if isinstance(other, Table) and parts[0].table is not None:
@@ -270,18 +284,23 @@ def _part_for_use(
     users = users_of(table, options.user or use.user)
     if use.kind == "continued":
         return join_texts(table.texts(use.column, "--text"), users)
+    table = with_joined_label(table, use.label)
+    notation = likely_notation(table, [name for name in table.columns if name not in (use.column, use.label)])
+    origin = Origin(Contents(table, notation), np.arange(len(table)), use.label or "", use.column)
     labels = labels_of(table, use.label, options, note=note)
     if use.label is not None and is_first:
         note(f"the label is {use.label}, with {len({*labels} - {None})} classes")
     classes = table.classes.get(use.label or "")
     match use.kind:
         case "classified":
-            return texts_of(table, use.column, labels, users, classes, note=note)
+            return texts_of(table, use.column, labels, users, classes, note=note, origin=origin)
         case "pixels":
-            return images_of(table, use.column, labels, users, classes)
+            return replace(images_of(table, use.column, labels, users, classes), origin=origin)
         case "encoded":
-            return image_sources(table, use.column, labels=labels, users=users)
-    return named_images(table, use.column, folder, labels=labels, users=users, without=options.without)
+            images = image_sources(table, use.column, labels=labels, users=users)
+        case _:
+            images = named_images(table, use.column, folder, labels=labels, users=users, without=options.without)
+    return [replace(image, origin=origin) for image in images]
 
 
 def _unsupported_error(source: Path) -> PreparationError:
@@ -308,4 +327,4 @@ def _split(examples: Examples, splitter: Splitter) -> list[Examples]:
     entries = examples.entries
     is_quantity = examples.table is not None and isinstance(examples.table.label, QuantityLabel)
     labels = [None if is_quantity else entry.label for entry in entries]
-    return examples.divided(splitter.indices([entry.user for entry in entries], labels))
+    return examples.divided(splitter.indices([entry.user for entry in entries], labels, examples.origin))

@@ -25,7 +25,7 @@ from fedbus.data.images.decoding import image_suffixes
 from fedbus.data.images.writing import ImageSource, image_file
 from fedbus.data.preparing.table_rows import row_entries
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import printable, short, some_of
+from fedbus.data.wording import OTHER_DATA, printable, short, some_of
 
 _PEEKED_CELLS = 100
 """Cells of a column that are read to find out whether they name files."""
@@ -103,11 +103,12 @@ def named_images(
             unusable.append(_unusable(name, "its row has no label"))
         else:
             label = names[0] if names else None
-            images.append(ImageSource(printable(name), label, partial(image_file, folder / name), users[numbers[0]]))
+            open_file = partial(image_file, folder / name)
+            images.append(ImageSource(printable(name), label, open_file, users[numbers[0]], numbers[0]))
     if len(contradictions) > len(images):
         raise TableError(
             f"{table.source} gives most images several labels, such as {contradictions[0].name}",
-            hint="write one row for each image, or choose another column: --label COLUMN",
+            hint=f"write one row for each image, choose another column with --label, or see {OTHER_DATA}",
         )
     return [*images, *contradictions, *unusable]
 
@@ -256,7 +257,7 @@ def image_sources(
     `labels` and `users` have one entry for each row.
     """
     return [
-        ImageSource(table.row(index), label, partial(_encoded, image), user)
+        ImageSource(table.row(index), label, partial(_encoded, image), user, index)
         for index, (image, label, user) in enumerate(
             zip(table.column(images, "--column").tolist(), labels, users, strict=True)
         )

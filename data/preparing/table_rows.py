@@ -30,6 +30,8 @@ from fedbus.data.tables.label import (
     nearest_levels,
 )
 from fedbus.data.tables.notation import Notation, find_notation, units_in
+from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.recoding import GapCodes, parse_codes, with_joined_label, without_codes
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table, object_column
 from fedbus.data.wording import Note, count_of, quoted, some_of, summarised
@@ -45,12 +47,13 @@ def vectors_of(
     *,
     classes: Sequence[str] | None = None,
     values: int | None = None,
+    other: Table | None = None,
     note: Note,
 ) -> list[Examples]:
     """Infer the schema of a table, and convert its rows into vectors: for users, and for a held-out share if any.
 
     `classes` and `values` are the classes and the number of values of the model to train, if there is one. `note`
-    receives a sentence on each guess, and on skipped data.
+    receives a sentence on each guess, and on skipped data. `other` is a separate table of held-out rows.
 
     Raises QuestionError if the label or the notation is unclear, and TableError if the table has no usable column.
     """
@@ -63,6 +66,10 @@ def vectors_of(
     contents = rows.contents
     if label is None:
         label = find_label(table.source, contents.of(name for name in others if name not in options.column))
+    codes = parse_codes(options.gap_code, table, label)
+    if codes and not rows.clear(codes):
+        details.append("warning: no cell has a number of --gap-code")
+    contents = rows.contents
     is_guess = options.predict is None and label not in table.classes
     quantity = options.predict == "quantity" or (is_guess and is_quantity(contents[label]) and _are_numbers(classes))
     unit = contents[label].unit if quantity else ""
@@ -76,14 +83,18 @@ def vectors_of(
     columns, left_out = _input_columns(
         rows, [name for name in table.columns if name not in (label, user)], label, values
     )
+    columns = tuple(
+        it.model_copy(update={"gap_codes": codes[it.name]}) if it.type == "number" and it.name in codes else it
+        for it in columns
+    )
     fill = options.gaps == "fill"
     rows.read_values(columns, user, fill=fill, known=True)
     strata = [None] * len(rows.labels) if quantity else rows.labels.tolist()
-    parts = replace(splitter, note=details.append).indices(users_of(rows.table, user), strata)
-    # Only the users' rows decide how gaps are filled, and which levels of a quantity there are.
+    parts = replace(splitter, note=details.append).indices(users_of(rows.table, user), strata, rows.origin)
+    # Only the users' rows decide how gaps are filled.
     predicted: ClassLabel | QuantityLabel
     if quantity:
-        levels = tuple(map(float, classes)) if classes else levels_of(rows.labels[parts[0]])
+        levels = tuple(map(float, classes)) if classes else levels_of(_for_levels(rows, parts, other, label, unit))
         low, high = float(rows.labels.min()), float(rows.labels.max())
         predicted = QuantityLabel(name=label, low=low, high=high, levels=levels, unit=unit)
     else:
@@ -103,6 +114,20 @@ def vectors_of(
     return rows.examples(schema, parts)
 
 
+def _for_levels(rows: _Rows, parts: Sequence[list[int]], other: Table | None, label: str, unit: str) -> NDArray[Any]:
+    """Return the users' quantities, and held-out ones too if a trend takes many beyond them.
+
+    A label is rounded to its nearest level, so these would become the users' largest quantity, and look easy.
+    """
+    own, held = rows.labels[parts[0]], rows.labels[parts[-1] if rows.options.latest else []]
+    if other is not None and label in other.columns:
+        notation = find_notation(other, [label], usual=rows.contents.notation)
+        held = read_as("number", other.cells(label), notation, unit=unit).numbers.ravel()
+        held = held[~np.isin(held, parse_codes(rows.options.gap_code, rows.table, label).get(label, ()))]
+    beyond = held[(held < own.min()) | (held > own.max())]
+    return np.concatenate([own, beyond]) if len(beyond) > max(2, 0.02 * len(held)) else own
+
+
 def vectors_like(
     table: Table, schema: TableSchema, options: SourceOptions, *, skip_unknown: bool, note: Note
 ) -> Examples:
@@ -111,12 +136,16 @@ def vectors_like(
     The columns are found by their names. Rows with a class that the schema does not have are skipped with
     `skip_unknown`. Otherwise, they raise PreparationError.
     """
+    if options.user in table.columns:
+        schema = schema.model_copy(update={"user": options.user})
     label = schema.label
     names = [*(column.name for column in schema.columns), label.name]
-    table = table.naming([*names, *filter(None, [schema.user])])
+    table = with_joined_label(table, label.name).naming([*names, *filter(None, [schema.user])])
     table.column(label.name, "--label")
     usual = Notation(schema.decimal, schema.day_first)
     rows = _Rows(table, [name for name in names if name in table.columns], options, note, usual)
+    rows.clear({column.name: column.gap_codes for column in schema.columns if column.type == "number"})
+    rows.clear(parse_codes(options.gap_code, table, label.name))
     if isinstance(label, QuantityLabel):
         rows.read_quantities(label.name, label.unit)
     else:
@@ -142,10 +171,12 @@ class _Rows:
     Attributes:
         labels: class of each row as a string, or its quantity as float64 [n], once they are read.
         values: values of each row, float32 [n, values] with NaN for gaps, once they are read.
+        origin: the rows that have these values.
     """
 
     labels: NDArray[Any]
     values: NDArray[np.float32]
+    origin: Origin
 
     def __init__(
         self, table: Table, columns: Iterable[str], options: SourceOptions, note: Note, usual: Notation | None = None
@@ -153,6 +184,13 @@ class _Rows:
         notation = find_notation(table, columns, decimal=options.decimal, day_first=options.day_first, usual=usual)
         self.table, self.contents, self.options, self.note = table, Contents(table, notation), options, note
         self._skipped: list[SkippedEntry] = []
+
+    def clear(self, codes: GapCodes) -> bool:
+        """Empty the cells that have a code for a gap, and return whether there were any."""
+        if (table := without_codes(self.contents, codes)) is self.table:
+            return False
+        self.table, self.contents = table, Contents(table, self.contents.notation)
+        return True
 
     def skip(self, reasons: Mapping[int, str]) -> NDArray[np.bool]:
         """Remove the rows for which there is a reason, and return a mask of the others."""
@@ -191,6 +229,7 @@ class _Rows:
     def read_values(self, columns: Sequence[Column], user: str | None, *, fill: bool, known: bool) -> None:
         """Encode the columns, and skip rows with gaps that neither `fill` nor the columns fill. See `encode`."""
         table = self.table
+        self.origin = Origin(self.contents, np.arange(len(table)))
         self.values, notes = encode(table, columns, self.contents, known=known)
         for sentence in notes:
             self.note(sentence)
@@ -219,7 +258,8 @@ class _Rows:
             of_user = _describe_loss("user", users_of(table, user), reasons, 0) if user in table.columns else ""
             lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{of_class}{of_user}"
         self.note(f"{lost}; --gaps fill keeps them, with the mean of the column{where}")
-        self.values = self.values[self.skip(reasons)]
+        kept = self.skip(reasons)
+        self.values, self.origin = self.values[kept], self.origin.at(kept)
 
     def examples(self, schema: TableSchema, parts: Iterable[list[int]]) -> list[Examples]:
         """Return the rows of each part, with gaps filled and labels named as in the schema."""
@@ -232,11 +272,18 @@ class _Rows:
             classes = tuple(map(level_name, schema.label.levels))
         else:
             labels, classes = self.labels.tolist(), schema.label.classes
-        names = schema.value_names
+        names, origin = schema.value_names, replace(self.origin, label=schema.label.name)
         users = users_of(self.table, schema.user if schema.user in self.table.columns else None)
         # Entries that are created in their final order lie together in memory, which makes later steps faster.
         first, *others = (
-            Examples(self.values[rows], row_entries(self.table, rows, labels, users), classes, names, table=schema)
+            Examples(
+                self.values[rows],
+                row_entries(self.table, rows, labels, users),
+                classes,
+                names,
+                table=schema,
+                origin=origin.at(rows),
+            )
             for rows in parts
         )
         return [replace(first, skipped=tuple(self._skipped)), *others]
@@ -245,7 +292,7 @@ class _Rows:
 def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | None) -> Selection:
     """Choose the columns of an example among `names`, and note doubtful ones. `values` is the input size of a model."""
     table, options = rows.table, rows.options
-    chosen = [name for name in options.column if name != label]
+    chosen = [name for name in options.column if name not in (label, *options.without)]
     selection = select_columns(
         rows.contents, names, chosen=chosen, without=options.without, nameless=table.nameless, values=values
     )

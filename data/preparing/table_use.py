@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -15,22 +14,17 @@ import numpy as np
 from fedbus.data.errors import QuestionError
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_images import file_column, image_column
-from fedbus.data.splits import MIN_USERS
 from fedbus.data.tables.content import UNIQUE_WORDS, Content, Contents, has_sentences, why_useless
-from fedbus.data.tables.label import find_label, label_choices, usual_label
+from fedbus.data.tables.label import LABEL_WORD, find_label, label_choices, usual_label
 from fedbus.data.tables.notation import Notation, find_notation
+from fedbus.data.tables.recoding import class_columns, is_flag
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import Note, some_of
+from fedbus.data.wording import OTHER_DATA, Note, some_of
 
 TEXT_COLUMN = "text"
 """Name of a column that has texts, however short they are."""
 USER_COLUMN = "user"
 """Name of a column that has the users of labelled texts."""
-PERSON_COLUMN = re.compile(
-    r"(patient|subject|participant|person|user|speaker|writer|author|customer|client)[\W_]*(id|no|nr|number|name|code)?\W*",
-    re.IGNORECASE,
-)
-"""Names of columns that usually identify persons."""
 
 
 @dataclass(frozen=True)
@@ -83,7 +77,7 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
     text = TEXT_COLUMN if TEXT_COLUMN in texts else texts[0]
     label = options.label or declared or usual_label(others)
     others = [name for name in others if name not in (*texts, label)]
-    contents = Contents(table, _likely_notation(table, others))
+    contents = Contents(table, likely_notation(table, others))
     if label is None and (text == TEXT_COLUMN or not others):
         _note_further_texts(text, texts, "", note)
         labels = possible_labels(contents, others)
@@ -139,6 +133,11 @@ def _label(table: Table, options: SourceOptions, images: str, note: Note) -> str
     others = [name for name in table.columns if name not in (images, options.user, table.user, *options.without)]
     with suppress(QuestionError):
         return find_label(table.source, contents.of(others))
+    flags = [name for name in others if is_flag(contents[name])]
+    if flags and len(columns := class_columns(contents, flags, flags[0])) > len(flags) / 2:
+        return "+".join(columns)
+    if len(flags) > 2:
+        note(f"if {some_of(flags)} are several labels of an image, train for one at a time, or see {OTHER_DATA}")
     if labels := possible_labels(contents, others):
         note(f"no column is clearly the label of the images; it may be {some_of(labels)}: --label {quote(labels[0])}")
     return None
@@ -154,9 +153,10 @@ def _pixels(table: Table, columns: Sequence[str]) -> str | None:
 
 
 def possible_labels(contents: Contents, columns: Sequence[str]) -> list[str]:
-    """Return the columns that may be a label, that with the fewest classes first."""
+    """Return the columns that may be a label, first those that are named like one, then those with few classes."""
     names = label_choices(contents.of(columns))
-    return sorted(filter(lambda name: _recurs(contents[name]), names), key=lambda name: contents[name].distinct)
+    recurring = [name for name in names if _recurs(contents[name])]
+    return sorted(recurring, key=lambda name: (not LABEL_WORD.search(name), contents[name].distinct))
 
 
 def _recurs(content: Content) -> bool:
@@ -165,23 +165,9 @@ def _recurs(content: Content) -> bool:
     return is_whole and 2 <= content.distinct <= content.filled / 2
 
 
-def _likely_notation(table: Table, columns: Sequence[str]) -> Notation:
+def likely_notation(table: Table, columns: Sequence[str]) -> Notation:
     """Return the notation of a table, or the usual one if that is unclear."""
     try:
         return find_notation(table, columns)
     except QuestionError:
         return Notation()
-
-
-def note_user_column(table: Table, options: SourceOptions, note: Note) -> None:
-    """Note if no users are known, but the name of a column suggests that it has persons with several rows each."""
-    if options.user or table.user:
-        return
-    for name, column in table.columns.items():
-        if PERSON_COLUMN.fullmatch(name) and column.ndim == 1 and name not in (options.label, options.text):
-            persons = len({*table.texts(name, "--user")} - {None})
-            if MIN_USERS <= persons <= len(table) / 2:
-                note(
-                    f"{name} seems to name {persons:,} persons, whose rows can be in both training and evaluation; to "
-                    f"hold out whole persons, add --user {quote(name)}"
-                )

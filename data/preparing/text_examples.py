@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import numpy as np
 
@@ -17,7 +17,8 @@ from fedbus.data.errors import TableError, TextError
 from fedbus.data.examples import Examples
 from fedbus.data.formats.text_files import Texts, join_texts
 from fedbus.data.preparing.options import DEFAULT_TOKENS, SourceOptions
-from fedbus.data.splits import Splitter
+from fedbus.data.splits import ROW, Splitter
+from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import PADDING, Tokenizer, open_tokenizer, usual_length
 from fedbus.data.wording import Note, count_of
@@ -35,6 +36,7 @@ class LabelledTexts:
     users: Sequence[str | None]
     rows: Sequence[str]
     classes: tuple[str, ...] | None = None
+    origin: Origin | None = field(default=None, compare=False, repr=False)
 
 
 def texts_to_classify(source: LabelledTexts, tokenizer: Tokenizer, *, tokens: int) -> Examples:
@@ -55,7 +57,8 @@ def texts_to_classify(source: LabelledTexts, tokenizer: Tokenizer, *, tokens: in
     ]
     empty = sorted(set(range(len(texts))).difference(found))
     skipped = tuple(SkippedEntry(source=rows[index], reason="the text is empty") for index in empty)
-    return Examples(values, entries, source.classes, skipped=skipped, vocabulary=len(tokenizer.classes))
+    origin = source.origin and source.origin.at(found)
+    return Examples(values, entries, source.classes, skipped=skipped, vocabulary=len(tokenizer.classes), origin=origin)
 
 
 def hold_out_ends(texts: Texts, share: float) -> tuple[Texts, Texts]:
@@ -94,6 +97,7 @@ def texts_of(
     classes: tuple[str, ...] | None = None,
     *,
     note: Note,
+    origin: Origin | None = None,
 ) -> LabelledTexts:
     """Return the texts of a column that have a label. Raise TableError if no text has one."""
     texts = table.texts(text, "--text")
@@ -108,6 +112,7 @@ def texts_of(
         [users[row] for row in rows],
         [table.row(row) for row in rows],
         classes,
+        origin and origin.at(rows),
     )
 
 
@@ -120,6 +125,11 @@ def split_windows(texts: Sequence[Texts], options: SourceOptions, splitter: Spli
         whole = texts[0]
         # A single text has no users to choose from, and need not be encoded for it.
         sizes = {user: len(tokenizer.encode(text)) - tokens for user, text in whole.items() if len(whole) > 1}
+        if splitter.latest not in (None, ROW):
+            raise TextError(
+                "running text has no column of times", hint=f"--latest {ROW} holds out the end of each text"
+            )
+        sizes = {} if splitter.latest else sizes
         held = splitter.held_out_users({user: Counter({None: size}) for user, size in sizes.items() if size > 0})
         parts = [{user: text for user, text in whole.items() if (user in held) == is_held} for is_held in (False, True)]
         texts = parts if held else hold_out_ends(whole, splitter.share)

@@ -15,9 +15,9 @@ from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, ClassName, Fr
 from fedbus.data.errors import TableError
 from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.images.writing import oblong_format, photo_format
-from fedbus.data.preparing.table_use import PERSON_COLUMN, TEXT_COLUMN
+from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.source import SiteSource
-from fedbus.data.tables.content import Content, Contents, has_sentences, is_id, is_row_number, may_be_id
+from fedbus.data.tables.content import PERSON_COLUMN, Content, Contents, has_sentences, is_id, is_row_number, may_be_id
 from fedbus.data.tables.label import is_quantity, usual_label
 from fedbus.data.tables.marks import NONE
 from fedbus.data.tables.notation import Decimal, find_notation, has_unit, is_date, numbers_in

@@ -34,6 +34,11 @@ CONSTANT, ID, ROW_NUMBER = "the same value in all rows", "an id", "it numbers th
 """Reasons to leave out a column that a model may take all the same."""
 UNIQUE_WORDS = "nearly every row has another word"
 """Reason to leave out a column of names or short texts."""
+PERSON_COLUMN = re.compile(
+    r"(patient|subject|participant|person|user|speaker|writer|author|customer|client)[\W_]*(id|no|nr|number|name|code)?\W*",
+    re.IGNORECASE,
+)
+"""Names of columns that usually identify persons."""
 _ID_NAME = re.compile(r"(?is:(?:.*[\W_])?(?:id|uuid|guid))|.*[a-z](?:Id|ID)")
 _SERIAL_NAME = re.compile(
     r"(?i)(sample|case|record|serial|row|specimen|patient|subject)[\W_]*(code ?)?(number|no|nr)\W*"
@@ -168,16 +173,16 @@ class Contents(Mapping[str, Content]):
     """The contents of the columns of a table. Each is read once, when it is first needed."""
 
     def __init__(self, table: Table, notation: Notation) -> None:
-        self._table = table
+        self.table = table
         self.notation = notation
         self._read: dict[str, Content] = {}
 
     def __getitem__(self, name: str) -> Content:
         if name not in self._read:
-            cells = self._table.cells(name)
+            cells = self.table.cells(name)
             content = _content_of(cells, self.notation)
             # Two codes need no more than one value.
-            is_coded = name in self._table.nominal and (content.distinct > 2 or content.unreadable > 0)
+            is_coded = name in self.table.nominal and (content.distinct > 2 or content.unreadable > 0)
             self._read[name] = read_as("words", cells, self.notation) if is_coded else content
         return self._read[name]
 
@@ -186,10 +191,10 @@ class Contents(Mapping[str, Content]):
         return {name: self[name] for name in names}
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._table.columns)
+        return iter(self.table.columns)
 
     def __len__(self) -> int:
-        return len(self._table.columns)
+        return len(self.table.columns)
 
 
 def _yes_or_no(value: Any) -> float:
@@ -217,17 +222,16 @@ def why_useless(name: str, content: Content) -> str:
 
 def is_id(name: str, content: Content) -> bool:
     """Return whether a column has ids, by its name. Their values may recur, for example for a patient."""
-    whole = content.kind == "words" or (content.kind == "number" and not content.has_fractions)
-    return whole and _ID_NAME.fullmatch(name) is not None
+    if _ID_NAME.fullmatch(name) is None:
+        return False
+    return content.kind == "words" or (content.kind == "number" and not content.has_fractions)
 
 
 def may_be_id(name: str, content: Content) -> bool:
     """Return whether whole numbers may be ids: by their name, or as large, distinct ones in a nameless first column."""
-    if not _are_whole(content):
-        return False
-    if name == "column 1":
+    if name == "column 1" and _are_whole(content):
         return content.distinct > 0.9 * content.filled and bool(np.nanmin(content.numbers) >= 1_000)
-    return _SERIAL_NAME.fullmatch(name) is not None
+    return _SERIAL_NAME.fullmatch(name) is not None and _are_whole(content)
 
 
 def may_be_time(content: Content) -> bool:
@@ -253,9 +257,16 @@ def has_sentences(cells: Any) -> bool:
 
 
 def is_row_number(content: Content) -> bool:
-    """Return whether the sorted numbers of a column are whole and have equal distances."""
+    """Return whether the sorted numbers of a column are whole and have equal distances, or count merged parts."""
     if not _are_whole(content):
         return False
+    numbers = content.numbers
+    starts = np.flatnonzero(numbers == numbers[0])
+    lengths = np.diff(starts, append=len(numbers))
+    # The parts for training, validation and test each count from the start. Cycles, such as hours, have one length.
+    are_parts = len(starts) in (2, 3) and numbers[0] in (0, 1) and lengths[0] > 1.1 * lengths[1:].max()
+    if are_parts and np.count_nonzero(np.diff(numbers) != 1) == len(starts) - 1:
+        return True
     steps = np.diff(np.sort(content.numbers[~np.isnan(content.numbers)].astype(np.float64)))
     return bool(steps.min() > 0.99 * steps.max() > 0)
 

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from fedbus.data.errors import QuestionError
 from fedbus.data.tables.content import Content, is_id, is_row_number, may_be_id, may_be_time
 from fedbus.data.tables.marks import is_gap, is_value
+from fedbus.data.tables.recoding import class_columns
 from fedbus.data.tables.spellings import folded, plain, plain_label, without_stop
 from fedbus.data.tables.table import as_text
 from fedbus.data.wording import count_of, listed, quoted, some_of, summarised
@@ -21,6 +22,8 @@ from fedbus.data.wording import count_of, listed, quoted, some_of, summarised
 LabelMarks = Literal["class", "gap"]
 LABEL_NAMES = ("label", "labels", "class", "target", "y")
 """Column names that are recognised as the label, in lower or upper case."""
+LABEL_WORD = re.compile(r"(?i)(?<![a-z])(labels?|target|outcome|diagnosis|dx)(?![a-z])")
+"""Finds a word in the name of a column that makes it the first proposal for the label."""
 MAX_LEVELS = 1_000
 """Maximum number of levels of a quantity. The steps between them are far smaller than a model's error."""
 _MANY_CLASSES = 20
@@ -55,6 +58,8 @@ def find_label(source: str, contents: Mapping[str, Content]) -> str:
     choices = label_choices(contents)
     shown = listed(contents, 20)
     examples = ", or ".join(f"--label {name!r} with {_values_text(contents[name])}" for name in choices[:2])
+    if names and len(columns := class_columns(contents, names, names[-1])) > 2:
+        examples = f"--label {'+'.join(columns)!r} if each of these columns is a class, or {examples}"
     raise QuestionError(
         f"{source} has no column with a usual name for labels; it has {shown}",
         hint=f"name the column that a model should predict, for example {examples}" if choices else "",
@@ -80,7 +85,7 @@ def label_choices(contents: Mapping[str, Content]) -> tuple[str, ...]:
         # Published files without a header may have a score behind the class, or the class in front of measurements.
         before_last = [name for name in usual[-2:] if contents[name].kind in ("words", "yes-no")]
         first = before_last[-1:] or (likely if likely == usual[:1] else first)
-    return tuple(dict.fromkeys([*first, *likely, *reversed(usual), *names]))
+    return tuple(dict.fromkeys([*filter(LABEL_WORD.search, names), *first, *likely, *reversed(usual), *names]))
 
 
 def _values_text(content: Content) -> str:

@@ -48,7 +48,7 @@ class NumberColumn(Frozen):
 
     `gap` replaces missing numbers. Without it, a row with a missing number is skipped. `width` is the number of values
     in each row. It is 1 except for arrays from NPZ files. Cells may have `unit` before or behind the number, as in
-    `80 MB`, but no other unit.
+    `80 MB`, but no other unit. `gap_codes` are numbers that stand for a missing one.
     """
 
     type: Literal["number"] = "number"
@@ -58,6 +58,8 @@ class NumberColumn(Frozen):
     gap: float | None = None
     width: Annotated[int, Field(ge=1, exclude_if=lambda width: width == 1)] = 1
     unit: Unit = ""
+
+    gap_codes: tuple[float, ...] = Field(default=(), exclude_if=lambda codes: not codes)
 
 
 class YesNoColumn(Frozen):

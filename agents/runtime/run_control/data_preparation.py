@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
+from hashlib import sha256
 from pathlib import Path
 
 import numpy as np
@@ -13,13 +14,16 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
 from fedbus.artifacts.model_input import form_of, read_model_input
 from fedbus.bus.process.files import temporary_folder
+from fedbus.data.checks.check import check_examples
 from fedbus.data.class_names import labels_in, unknown_classes_error
-from fedbus.data.dataset import HELD_OUT, USERS, Dataset, DatasetManifest, remove_dataset
-from fedbus.data.errors import PreparationError
+from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, DatasetManifest, remove_dataset, write_manifest
+from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples, standardise, write_examples
+from fedbus.data.findings import Finding
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
+from fedbus.data.images.decoding import read_image
 from fedbus.data.images.writing import (
     ImageSource,
     Target,
@@ -27,18 +31,21 @@ from fedbus.data.images.writing import (
     is_larger,
     labelled_as,
     oblong_format,
+    origin_of,
     photo_format,
     prepare,
 )
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.preparing.sources import EarlierDataset, examples_of, read_earlier, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
-from fedbus.data.splits import Splitter, note_common_users
+from fedbus.data.splits import Splitter, distinct_indices, note_common_users
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, Progress, some_of
 
 _LARGE_VALUE = 10
 """Values of this size slow training down. Standardised ones are rarely larger."""
+_CHECKED_SIDE = 32
+"""Pixels per side of the images that the check keeps in memory."""
 _SHOWN_NAMES = 10
 """Maximum number of names in a note."""
 
@@ -96,8 +103,11 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
         raise PreparationError(
             "an earlier dataset decides on the classes and the scaling", hint=f"use --like without {option}"
         )
-    if request.split is not None and share is None and (other is not None or request.default_share is None):
-        raise PreparationError("--split applies only to a held-out fraction", hint="use it with --held-out 0.2")
+    if request.split and request.latest:
+        raise PreparationError("--split and --latest both choose the held-out examples", hint="use one of them")
+    dividing = "--split" if request.split else "--latest" if request.latest else None
+    if dividing and share is None and (other is not None or request.default_share is None):
+        raise PreparationError(f"{dividing} applies only to a held-out fraction", hint="use it with --held-out 0.2")
     notes: dict[str, None] = {}
     contents = read_sources(
         request.source,
@@ -105,7 +115,7 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
         request,
         leave_out=request.out,
         has_schema=earlier is not None and earlier.table is not None,
-        own_parts=share is None and request.split is None,
+        own_parts=share is None and not dividing,
         note=notes.setdefault,
     )
     if share is None and len(contents) == 1:
@@ -126,14 +136,16 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
 
 def prepare_sources(sources: Sequence[ImageSource], request: Preparation, progress: Progress) -> PreparedData:
     """Write images that the caller has listed as one dataset, in their order."""
-    return _write_images([sources], request.out, _target(request, sources), progress)
+    return _write_images([sources], request, _target(request, sources), progress)
 
 
-def write_datasets(parts: Sequence[Examples], out: Path, *, name: str, licence: str, notice: str = "") -> PreparedData:
+def write_datasets(
+    parts: Sequence[Examples], out: Path, *, name: str, licence: str, notice: str = "", findings: Sequence[Finding] = ()
+) -> PreparedData:
     """Write one dataset, or one for users and one for evaluation, and remove what an earlier call left in `out`."""
     folders = _folders(out, both=len(parts) > 1)
     manifests = tuple(
-        write_examples(folder, part, name=name, licence=licence, notice=notice)
+        write_examples(folder, part, name=name, licence=licence, notice=notice, findings=findings)
         for folder, part in zip(folders, parts, strict=True)
     )
     return PreparedData(folders, manifests, _remove_earlier(out, both=len(parts) > 1))
@@ -172,6 +184,10 @@ def _prepare_examples(
             f"{request.name} has {parts[0].form}, but {owner} {expected}",
             hint="choose the columns with --column, repeated for each" if parts[0].columns else "",
         )
+    if request.distinct:
+        keys = [[(it.tobytes(), entry.label) for it, entry in zip(p.values, p.entries, strict=True)] for p in parts]
+        kept = distinct_indices(keys, request.seed, note)
+        parts = [part.divided([indices])[0] for part, indices in zip(parts, kept, strict=True)]
     # Artifacts may have been built for values as they are, so a model's data are only scaled on request.
     scaled = request.standardise if request.standardise is not None else parts[0].table is not None and model is None
     if scaled and (earlier is None or earlier.scaling is not None):
@@ -180,7 +196,8 @@ def _prepare_examples(
         note(f"input columns: {some_of(parts[0].columns, 20)}")
     if request.standardise is None and model is not None and parts[0].table is not None:
         _warn_of_large_values(parts[0], note)
-    return write_datasets(parts, request.out, name=request.name, licence=request.licence)
+    findings = check_examples(parts, request, has_schema=earlier is not None and earlier.table is not None)
+    return write_datasets(parts, request.out, name=request.name, licence=request.licence, findings=findings)
 
 
 def _warn_of_large_values(examples: Examples, note: Note) -> None:
@@ -224,29 +241,49 @@ def _prepare_images(
         if unclear:
             where = str(request.held_out or f"the held-out part of {request.name}")
             raise unknown_classes_error(where, list(unclear), classes)
-    splitter = Splitter(share, request.seed, request.split, note)
-    indices = splitter.indices([source.user for source in sources], [source.label for source in sources])
+    splitter = Splitter(share, request.seed, request.split, note, request.latest)
+    indices = splitter.indices([it.user for it in sources], [it.label for it in sources], origin_of(sources))
     parts = [*([sources[index] for index in part] for part in indices), *others]
+    if request.distinct:
+        kept = distinct_indices([_digests(part, target, progress) for part in parts], request.seed, note)
+        parts = [[part[at] for at in chosen] for part, chosen in zip(parts, kept, strict=True)]
     if len(parts) > 1:
         if target.classes is None:
             target = replace(target, classes=labels_in(source for part in parts for source in part))
         # The users' dataset is written first, and must not be replaced if the held-out one then fails.
         check_readable(parts[1], target)
-    return replace(_write_images(parts, request.out, target, progress), suitable=suitable)
+    return replace(_write_images(parts, request, target, progress), suitable=suitable)
+
+
+def _digests(sources: Sequence[ImageSource], target: Target, progress: Progress) -> Iterator[object]:
+    """Yield for each image a key of its converted pixels and its label."""
+    for done, source in enumerate(sources, 1):
+        try:
+            yield sha256(read_image(source.open(), target.image, target.resizing).tobytes()).digest(), source.label
+        except ImageFileError:
+            yield source.name
+        progress(f"comparing {len(sources):,} images", done, len(sources))
 
 
 def _write_images(
-    parts: Sequence[Sequence[ImageSource]], out: Path, target: Target, progress: Progress
+    parts: Sequence[Sequence[ImageSource]], request: Preparation, target: Target, progress: Progress
 ) -> PreparedData:
     """Write the images of each part into a dataset folder, as `write_datasets` writes other examples."""
+    out, manifests, small, notes = request.out, [], [], list[str]()
     folders = _folders(out, both=len(parts) > 1)
-    manifests, notes = [], list[str]()
     for folder, sources in zip(folders, parts, strict=True):
         sources, unclear = (sources, {}) if target.classes is None else labelled_as(sources, target.classes)
         manifest = prepare(sources, folder, target, progress=progress)
         target = replace(target, grey_range=manifest.grey_range)
         manifests.append(manifest)
         notes += _image_notes(manifest.grey_range, unclear)
+        by_name = {source.name: source for source in sources}
+        origin = origin_of([by_name[entry.source] for entry in manifest.images])
+        small.append(Examples(Dataset(folder, manifest).thumbnails(_CHECKED_SIDE), manifest.images, origin=origin))
+    if findings := check_examples(small, request, are_files=True):
+        manifests = [manifest.model_copy(update={"findings": findings}) for manifest in manifests]
+        for folder, manifest in zip(folders, manifests, strict=True):
+            write_manifest(folder / MANIFEST_NAME, manifest)
     return PreparedData(folders, tuple(manifests), (*dict.fromkeys(notes), *_remove_earlier(out, both=len(parts) > 1)))
 
 

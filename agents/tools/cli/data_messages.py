@@ -67,11 +67,14 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
 
 
 def print_prepared(prepared: PreparedData) -> None:
-    """Print the datasets that were written, and the notes on them."""
+    """Print the datasets that were written, the notes on them, and the findings of their check."""
     for manifest, folder in zip(prepared.manifests, prepared.folders, strict=True):
         print_summary(manifest, folder)
     for note in prepared.notes:
         print_line(note)
+
+    for finding in prepared.manifests[0].findings:
+        console.print(printable(f"warning: {finding}"), style="yellow", soft_wrap=True)
 
 
 def suggest_training(request: Preparation, prepared: PreparedData) -> None:

@@ -42,7 +42,8 @@ export function encodeCell(column: Column, cell: string, notation: Notation = PL
     const category = isGap(column, cell) ? null : categoryOf(column.categories, text);
     return Array.from({ length: widthOf(column) }, (_, at) => (at === category ? 1 : 0));
   }
-  return [isGap(column, cell) ? NaN : (valueOf(column, text, notation) ?? NaN)];
+  const value = isGap(column, cell) ? NaN : (valueOf(column, text, notation) ?? NaN);
+  return [column.type === 'number' && column.gap_codes?.includes(value) ? NaN : value];
 }
 
 /** Return a word in lower case, without a full stop at its end. */

@@ -1,0 +1,51 @@
+"""Run all checks on prepared examples, and rank their findings."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedbus.data.checks.closeness import find_copies, find_neighbours, find_persons, person_column
+from fedbus.data.checks.images import find_edited_copies, find_masks
+from fedbus.data.checks.inputs import find_codes, find_emptiness, find_leaks
+from fedbus.data.checks.labels import find_wrong_labels
+from fedbus.data.checks.survey import MIN_PAIRS, Survey
+from fedbus.data.examples import Examples
+from fedbus.data.findings import MAX_FINDINGS, Finding
+from fedbus.data.preparing.options import SourceOptions
+
+
+def check_examples(
+    parts: Sequence[Examples], options: SourceOptions, *, are_files: bool = False, has_schema: bool = False
+) -> tuple[Finding, ...]:
+    """Return the worst findings on the examples for training and, if there is a second part, the held-out ones.
+
+    `options` are those with which they were prepared. `are_files` tells that each example is an image file.
+    `has_schema` tells that an earlier schema has chosen columns and label. Windows of running text are not checked.
+    """
+    form = parts[0].form
+    if (form.name == "tokens" and not form.vocabulary) or sum(map(len, parts)) < MIN_PAIRS:
+        return ()
+    survey = Survey(parts, options)
+    persons = person_column(survey)
+    masks = [*find_masks(survey)] if form.name == "images" else []
+    labels, close = [*find_wrong_labels(survey)], list[Finding]()
+    # Masks resemble each other, which would only repeat their finding.
+    if survey.held[survey.sample].any() and not masks:
+        close += find_copies(survey)
+        close += find_edited_copies(survey) if are_files and not close else ()
+        close += () if close else find_persons(survey, persons)
+        close += find_neighbours(survey, persons)
+    named = [name for it in (*labels, *close) for option in it.options for name in option.split("+")]
+    leaks = find_leaks(
+        survey, [*named, *(column.name for column in survey.inputs if column.is_time and options.latest)]
+    )
+    found = (*masks, *labels, *find_emptiness(survey, persons), *leaks, *close, *find_codes(survey))[:MAX_FINDINGS]
+    return tuple(map(_for_schema, found)) if has_schema else found
+
+
+def _for_schema(finding: Finding) -> Finding:
+    """Replace advice that has no effect on a table whose schema is given."""
+    if {"--without", "--column", "--label", "--predict"}.isdisjoint(finding.options):
+        return finding
+    advice = "the schema chooses columns and label, so change its file schema.json"
+    return finding.model_copy(update={"advice": advice, "options": ()})

@@ -1,0 +1,209 @@
+"""Find inputs that give the label away, values that are codes, and inputs from which a model can learn nothing."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from fedbus.data.checks.survey import Column, Survey, finding, repeated, words_of
+from fedbus.data.findings import Finding
+from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED
+from fedbus.data.tables.content import ID, PERSON_COLUMN, ROW_NUMBER, UNIQUE_WORDS, has_sentences, is_id, may_be_id
+from fedbus.data.tables.table import as_text
+from fedbus.data.wording import OTHER_DATA, listed, quoted
+
+_DECIDING = 0.975
+"""An input that explains this share of the label decides it. The petals of iris explain up to 0.93."""
+_OUTSTANDING_CLASS, _OUTSTANDING_QUANTITY = 0.8, 0.93
+"""Shares that suffice for a category, and for a number if all other inputs leave three times as much unexplained."""
+_MAX_NAMED = 12
+"""Most columns in one advice."""
+_USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
+
+
+def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[Finding]:
+    """Find inputs that decide the label: one alone, flags that each mark one class, or the terms of a sum."""
+    inputs = [it for it in survey.inputs if it.name not in explained_otherwise]
+    ranked = sorted(inputs, key=lambda column: -column.explained)
+    # A model with one input, or with many that decide the label, has an easy task.
+    if len(survey.inputs) < 2 or not ranked:
+        return
+    least = _OUTSTANDING_QUANTITY if survey.is_quantity else _OUTSTANDING_CLASS
+    second = ranked[1].explained if ranked[1:] else 0
+    leaks = [
+        it
+        for it in ranked
+        if it.explained >= least
+        and (it.explained >= _DECIDING or it.content.kind == "words" or 3 * (1 - it.explained) < 1 - second)
+    ]
+    if leaks:
+        others = f", like {listed(it.name for it in leaks[1:])}" if leaks[1:] else ""
+        evidence = f"{leaks[0].name} alone explains {leaks[0].explained:.0%} of {survey.label}{others}"
+    else:
+        leaks, evidence = _terms(survey, inputs) if survey.is_quantity else _flags(survey, inputs)
+    if 0 < len(leaks) <= min(_MAX_NAMED, len(survey.inputs) - 1):
+        condition = "if that is unknown at the time of a prediction"
+        if any(column.content.numbers.ndim > 1 for column in leaks):
+            yield finding("leak", evidence, f"{condition}, remove it from the array")
+        else:
+            yield finding("leak", evidence, f"{condition}, add", *repeated("--without", [it.name for it in leaks]))
+
+
+def _flags(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]:
+    """Return the columns that leave their usual value only in one class, if they mark most of it, and the evidence."""
+    totals = np.bincount(survey.labels)
+    flags: dict[int, dict[Column, np.typing.NDArray[np.bool]]] = {}
+    for column in inputs:
+        values, counts = column.tally
+        if 2 * counts.max(initial=0) > len(survey.sample):
+            is_set = column.values != values[counts.argmax()]
+            marked = np.bincount(survey.labels[is_set], minlength=len(totals))
+            label = int(marked.argmax())
+            if marked[label] >= max(5, 0.98 * marked.sum()) and (totals[label] / totals.sum()) ** marked[label] < 1e-6:
+                flags.setdefault(label, {})[column] = is_set
+    for label, found in flags.items():
+        share = np.any([*found.values()], axis=0)[survey.labels == label].mean()
+        # Among many classes, an honest trait can mark one, as feathers mark birds.
+        if share >= 0.6 and label != totals.argmax() and totals[label] >= 0.6 * (totals.sum() - totals.max()):
+            names, name = listed(column.name for column in found), quoted(survey.classes[label])
+            return [*found], f"{share:.0%} of the class {name}, and hardly any other example, are marked by {names}"
+    return [], ""
+
+
+def _terms(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]:
+    """Return the few columns of which a quantity is a weighted sum, and the evidence."""
+    some = survey.sample[:500]
+    columns = [it for it in inputs if it.content.kind == "number" and np.isfinite(it.values[some]).all()][:50]
+    values = np.column_stack([*(column.values[some] for column in columns), survey.labels[some]])
+    if not 0 < 5 * len(columns) < len(some):
+        return [], ""
+    values = (values - values.mean(axis=0)) / (values.std(axis=0) + 1e-30)
+    weights = np.linalg.lstsq(values[:, :-1], values[:, -1])[0]
+    is_sum = np.var(values[:, :-1] @ weights - values[:, -1]) < 1e-3
+    terms = [column for column, weight in zip(columns, weights, strict=True) if is_sum and abs(weight) > 0.02]
+    return terms, f"{survey.label} is a weighted sum of {listed(column.name for column in terms)}"
+
+
+def find_codes(survey: Survey) -> Iterator[Finding]:
+    """Find frequent values far outside the other values of their column."""
+    columns = [it for it in survey.inputs if it.content.kind == "number" and not it.is_date]
+    if survey.is_quantity and survey.origin:
+        columns.append(Column(survey, survey.label, survey.origin.contents[survey.label], survey.labels, ""))
+    known = {code for column in columns for code in _codes(column, set())}
+    found = [(column, code) for column in columns for code in _codes(column, known)] if known else []
+    if not found:
+        return
+    column, code = max((it for it in found if _codes(it[0], set())), key=lambda it: np.mean(it[0].values == it[1]))
+    rest = column.values[~np.isin(column.values, [np.inf, *known])]
+    others = dict.fromkeys(other.name for other, _ in found if other is not column)
+    named = []
+    for it, value in found:
+        is_common = len(found) > 3 and all((other, value) in found for other in columns if value in other.tally[0])
+        name = it.name.rpartition("[")[0] if it.content.numbers.ndim > 1 else it.name
+        named.append(f"{value:.7g}" if value and is_common and name != survey.label else f"{name}={_text(value)}")
+    yield finding(
+        "codes",
+        f"{column.name} is {_text(code)} in {np.mean(column.values == code):.0%} of the examples, and otherwise "
+        f"{rest.min():g} to {rest.max():g}" + (f" (likewise {listed(others)})" if others else ""),
+        "if that means a missing value, add",
+        *repeated("--gap-code", [*dict.fromkeys(named)][:_MAX_NAMED]),
+        *(() if survey.options.gaps else ("--gaps", "fill")),
+        doubtful=survey.label in (column.name, *others),
+    )
+
+
+def _text(code: float) -> str:
+    """Return a code as it was written, also if it was stored as float32."""
+    return str(as_text(code if code.is_integer() or float(np.float32(code)) != code else np.float32(code)))
+
+
+def _codes(column: Column, known: set[float]) -> list[float]:
+    """Return the codes among the smallest and the largest values. Codes of other columns need less evidence."""
+    values, counts = column.tally
+    found: list[float] = []
+    # Questionnaires have neighbouring codes, such as 98 for "unknown" and 99 for "no answer".
+    for sign, ends in ((sign, ends) for sign in (1, -1) for ends in (3, 2, 1)):
+        codes, rest, weights = values[::sign][:ends].tolist(), values[::sign][ends:], counts[::sign][ends:]
+        if len(rest) < 2:
+            continue
+        count, is_known = int(counts[::sign][:ends].sum()), known.issuperset(codes)
+        if not is_known and count < max(3 * ends, len(column.survey.sample) / 100):
+            continue
+        gap, span, share = abs(rest[0] - codes[-1]), abs(rest[-1] - rest[0]), count / counts.sum()
+        if codes == [0] and sign == 1:
+            low, middle, high = rest[np.searchsorted(weights.cumsum(), np.array([0.16, 0.5, 0.84]) * weights.sum())]
+            is_far = is_known or (share < 0.4 and middle > 2 * (high - low) and gap > (high - low) / 2)
+            is_code = is_far and share < 0.6 and len(rest) >= 15 and gap > 4 * np.median(np.diff(rest))
+        elif sign == 1 and codes[-1] < 0 <= rest[0]:
+            # A scale can begin at -1, and a standardised column anywhere.
+            is_whole = all(code.is_integer() for code in codes)
+            is_apart = gap > 2 * (rest[1] - rest[0]) or (ends == 1 and len(rest) >= 15 and count > 5 * weights[0])
+            is_code = is_apart and (is_whole or gap > span)
+        elif is_known or all(_USUAL_CODE.fullmatch(_text(code)) for code in codes):
+            is_code = gap > span / 3 and gap > 3 * np.abs(np.diff(rest)).mean()
+        else:
+            is_code = ends == 1 and gap > 2 * span and len(rest) >= 15 and share < 0.5
+        if is_code:
+            found += codes
+            values, counts = rest[::sign], weights[::sign]
+    return found
+
+
+def find_emptiness(survey: Survey, persons: Column | None) -> Iterator[Finding]:
+    """Find that only ids and times are inputs, or that a column which says more than the inputs is left out."""
+    options, label = survey.options, survey.label
+    unused = [it for it in survey.columns if it.left_out not in ("", NOT_CHOSEN, NOT_WANTED)]
+    unused = [it for it in unused if it.name not in options.without]
+    texts = [it for it in unused if has_sentences(it.content.cells)]
+    if texts and survey.origin and survey.parts[0].vocabulary and not options.text:
+        yield finding(
+            "pairs",
+            f"a model reads only {survey.origin.subject} and not {texts[0].name}, because fedbus does not learn from "
+            "pairs of sentences",
+            f"join them as in {OTHER_DATA}, or choose one, as with",
+            *("--text", texts[0].name, "--label", label),
+        )
+    if not survey.inputs or options.column:
+        return
+    measured = [it for it in survey.inputs if not (it.is_date or it is persons or _names_things(it))]
+    best = max([0, *(column.explained for column in measured)])
+    names = listed(column.name for column in survey.inputs)
+    lack = f"no input explains more than {best:.0%} of {label}" if measured else f"only ids and times remain ({names})"
+    if best < 0.05:
+        texts += [it for it in unused if it.left_out == UNIQUE_WORDS and _has_phrases(it)]
+    if texts and (best < 0.15 or all(column.distinct <= 2 for column in measured)):
+        evidence = f"the texts of {texts[0].name} are left out, and {lack}"
+        yield finding("empty", evidence, "to classify them, add", "--text", texts[0].name, "--label", label)
+    elif not measured:
+        has_items = any(column.left_out == ID for column in unused)
+        task = "ratings of items by users" if has_items else "values to forecast from earlier ones"
+        yield finding("empty", f"{lack} as inputs", f"if these are {task}, see {OTHER_DATA}")
+    elif better := [
+        it
+        for it in unused
+        if it.explained > max(0.5, 2 * best)
+        and (it.content.kind == "number" or it.distinct <= 50)
+        and not (it is persons or it.is_time or ((_names_things(it) or it.left_out == ROW_NUMBER) and it.distinct > 50))
+        and len(it.neighbours.all) >= 50
+    ]:
+        column = max(better, key=lambda column: column.explained)
+        evidence = f"{column.name} is left out ({column.left_out}) and explains {column.explained:.0%}, while {lack}"
+        every = [column.name, *(it.name for it in survey.schema.columns)] if survey.schema else []
+        if len(every) > _MAX_NAMED:
+            yield finding("empty", evidence, "to use it, name it and each other input with --column")
+        else:
+            yield finding("empty", evidence, "to use it, add", *repeated("--column", every))
+
+
+def _names_things(column: Column) -> bool:
+    """Return whether a column has ids or persons, by its name."""
+    name, content = column.name, column.content
+    is_index = words_of(name) in ("idx", "index", "item", "timestamp") or column.left_out == "it has no name"
+    return is_index or bool(PERSON_COLUMN.fullmatch(name)) or is_id(name, content) or may_be_id(name, content)
+
+
+def _has_phrases(column: Column) -> bool:
+    cells = column.content.cells.values[:100] if column.content.cells else ()
+    return sum(str(cell).count(" ") for cell in cells) >= 2 * len(cells)
