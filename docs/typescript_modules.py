@@ -40,6 +40,7 @@ from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS, SharedModel
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
+from fedbus.agents.core.views.doubts import BETTER_RECALL, USEFUL_AUC
 from fedbus.agents.core.views.metric import HIDDEN_GAP
 from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
@@ -190,6 +191,8 @@ MODULES = {
             "POOLED_EXAMPLES": ("Examples of visitors that fill a pool of rounds.", POOLED_EXAMPLES),
             "MOST_POOLS": ("The number of pools from which they grow instead.", MOST_POOLS),
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
+            "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
+            "USEFUL_AUC": ("From this mean AUC on, probabilities tell classes apart.", USEFUL_AUC),
             "UNEVEN_RATIO": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN_RATIO),
             "MOST_LISTED_USERS": ("Most users that a summary lists.", MOST_LISTED_USERS),
             "DEFAULT_CRITERION": ("The criterion of a run whose settings do not name one.", DEFAULT_CRITERION),
@@ -297,7 +300,7 @@ UNUSED = {
     "RoundStarted": "base_model",
     "RunFinished": "rounds final_model",
     "RunLine": "best_accuracy best_is_independent",
-    "RunStarted": "config_digest classes batch_norms",
+    "RunStarted": "config_digest classes batch_norms findings",
     "Score": "negative_r2",
     "SiteState": "summary",
     "StepSpec": "reduced",

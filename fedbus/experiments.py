@@ -21,7 +21,7 @@ from fedbus.agents.tools.experiments import comparison as comparisons
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds, runs_of
 from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, simulate_runs
 from fedbus.agents.tools.experiments.measures import FINAL, Metrics, measures_of
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, notices_of
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, findings_of, notices_of
 from fedbus.agents.tools.experiments.plotted import Plotted, of_sweep
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_tables
@@ -34,7 +34,7 @@ from fedbus.agents.tools.starting.request import (
 )
 from fedbus.bus.process.files import temporary_folder
 from fedbus.results import RunFailedError
-from fedbus.run_settings import Settings, prepared_run, request_of, warn_of
+from fedbus.run_settings import Settings, log_doubts, prepared_run, request_of, warn_of
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -371,6 +371,7 @@ def simulate_all(
         RunFailedError: all of them failed.
     """
     warn_of(notices_of(runs), depth=2)
+    log_doubts(findings_of(runs))
     progress = ExperimentProgress(runs)
     with temporary_folder("experiment") if out is None else nullcontext(Path(out)) as folder:
         for step in simulate_runs(runs, RunRecordings(folder / RUNS, *earlier), workers):

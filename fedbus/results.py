@@ -16,6 +16,7 @@ from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_use
 from fedbus.agents.tools.analysis.report.text import best_in_words, model_headings, model_rows
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
@@ -56,12 +57,14 @@ class Report(report.RunReport):
 
     def __repr__(self) -> str:
         metric, value = self.metric, self.metric.of(self.final)
-        return f"<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
+        doubts = "".join(f"warning: {escaped(line)}\n" for line in self.warnings)
+        return f"{doubts}<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
 
     def _repr_html_(self) -> str:
         reason = f" ({self.reason})" if self.reason else ""
         best = f"; {text}" if (text := best_in_words(self)) else ""
         caption = f"{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all{best}"
+        caption = "".join(f"Warning: {line}. " for line in self.warnings) + caption
         if self.privacy is not None:
             caption = f"{caption}; {self.privacy.line}. {' '.join(self.privacy.notes)}"
         if lines := [f"{label}: {line}" for label, line in visitor_lines(self.visitors).items()]:

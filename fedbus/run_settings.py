@@ -129,6 +129,12 @@ def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:
         warnings.warn("\n".join(lines), ProtectionWarning, stacklevel=depth + 2)
 
 
+def log_doubts(lines: Iterable[str]) -> None:
+    """Log why the figures of a run may mean little."""
+    for line in lines:
+        _log(f"warning: {line}")
+
+
 def _log(line: str) -> None:
     logging.getLogger("fedbus").warning(escaped(line))
 

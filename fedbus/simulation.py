@@ -13,6 +13,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
+from fedbus.agents.runtime.run_control.run_lookup import find_doubts
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.replay import Replay
@@ -32,7 +33,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.recordings import Recording
 from fedbus.results import Event, Report, RunFailedError, public_event
-from fedbus.run_settings import Settings, WrongArgumentError, prepared_run, warn_of
+from fedbus.run_settings import Settings, WrongArgumentError, log_doubts, prepared_run, warn_of
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -210,4 +211,6 @@ def simulate(
         failure = RunFailedError(f"run {run} failed: {simulated.finished.reason}", hint="error.run has its events")
         failure.run = simulation
         raise failure
+    if not own_data:
+        log_doubts(run_to_end(find_doubts(simulated.bus, simulated.started, simulated.finished.rounds)))
     return simulation

@@ -32,7 +32,7 @@ from fedbus.agents.core.schemas.results import (
     UploadTimings,
 )
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, CriterionText, RunConfig
-from fedbus.agents.core.schemas.run_dataset import PartitionName, RunDataset
+from fedbus.agents.core.schemas.run_dataset import Findings, PartitionName, RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles, TaskSpec
 from fedbus.bus.schemas.payload import (
     BULK,
@@ -133,6 +133,7 @@ class RunStarted(Payload):
         "channels of each batch norm whose running statistics are trained; the model ends with the means and then the "
         "variances of each, which are only averaged; runs of earlier versions list none, and treat them as weights",
     )
+    findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
 
     @property
     def statistics(self) -> int:

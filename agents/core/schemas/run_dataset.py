@@ -17,10 +17,13 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import BULK
 from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, SiteName, optional
 from fedbus.data.example_schema import ExampleSchema
+from fedbus.data.findings import MAX_FINDINGS
 from fedbus.data.tables.schema import Scaling, TableSchema
 
 PartitionName = Annotated[str, Field(max_length=128)]
 """Name of the method that partitioned a dataset's examples across users."""
+MAX_FINDING_LENGTH = 1_000
+Findings = Annotated[tuple[Annotated[str, Field(max_length=MAX_FINDING_LENGTH)], ...], Field(max_length=MAX_FINDINGS)]
 CENTRAL = "central"
 """Name of the baseline that trains on the examples of all users in one place. Its recording has it as the partition."""
 
@@ -83,7 +86,7 @@ class RunDataset(Frozen):
         None, "schema of the table from which the vectors were made; needed to use the model on new rows"
     )
     examples: ExampleSchema | None = optional(None, "only for real users with photos or texts: how they encode them")
-
+    findings: Findings = optional((), "sentences on what in the data makes a run's figures doubtful, worst first")
     backdoor: int | None = optional(
         None,
         "only in runs with a backdoor: index of the class for which a model shall take images with the patch",

@@ -6,10 +6,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
-from fedbus.data.dataset import Dataset
+from fedbus.data.dataset import Dataset, DatasetManifest
 from fedbus.data.splits import TINY_CLASS_SIZE
 from fedbus.data.tables.schema import (
     CategoryColumn,
@@ -20,7 +21,7 @@ from fedbus.data.tables.schema import (
     TableSchema,
     YesNoColumn,
 )
-from fedbus.data.wording import listed, short, some_of
+from fedbus.data.wording import listed, one_line, short, some_of
 
 _SHOWN_NAMES = 3
 """Maximum number of classes, categories or columns that an error message lists. ImageNet has a thousand classes."""
@@ -135,6 +136,12 @@ def _gap(column: Column) -> str:
     """Describe what replaces the missing values of a column."""
     gap = None if isinstance(column, CategoryColumn) else column.gap
     return f"{gap:.9g} in {column.name}" if gap is not None else f"nothing in {column.name}"
+
+
+def doubtful_findings(dataset: DatasetManifest) -> tuple[str, ...]:
+    """Return the findings that a run on this dataset repeats with its figures."""
+    lines = [f"{it}{' (in fedbus data prepare)' * ('--' in it.advice)}" for it in dataset.findings if it.doubtful]
+    return tuple(short(one_line(line), MAX_FINDING_LENGTH) for line in lines)
 
 
 def check_labelled(dataset: Dataset, folder: Path, indices: Iterable[int], purpose: str) -> None:

@@ -25,10 +25,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.runtime.run_control.data_checks import (
-    DataMismatchError,
-    check_schema,
-)
+from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema, doubtful_findings
 from fedbus.agents.runtime.run_control.run_sources import (
     AnySources,
     DataForModel,
@@ -142,7 +139,7 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
     if forked_from is None:
         refs["dataset"], dataset = await put_with_states(bus.objects, refs["dataset"], dataset, {})
     refs["dataset"] = await _without_backdoor(bus, refs["dataset"], dataset)
-    return StoredSources(**refs, partition=dataset.partition, forked_from=forked_from)
+    return StoredSources(**refs, partition=dataset.partition, forked_from=forked_from, findings=dataset.findings)
 
 
 async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataForModel) -> StoredSources:
@@ -163,8 +160,8 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
             f"{sources.data.users} was standardised differently than the model's training data",
             hint="start a run without --from, which trains a new model",
         )
-    dataset = await _put_dataset(bus, read, sources.data.partition)
-    return StoredSources(dataset, sources.artifacts, sources.base_model, sources.data.partition)
+    dataset, findings = await _put_dataset(bus, read, sources.data.partition), doubtful_findings(read.users.manifest)
+    return StoredSources(dataset, sources.artifacts, sources.base_model, sources.data.partition, findings=findings)
 
 
 async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> StoredSources:
@@ -176,6 +173,7 @@ async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> 
         artifacts=await put_artifacts(bus, manifest, sources.artifacts),
         base_model=manifest.files[TRAINABLE].ref,
         partition=sources.partition,
+        findings=doubtful_findings(read.users.manifest),
     )
 
 
@@ -216,6 +214,7 @@ async def publish_start(
         simulated=simulated,
         forked_from=sources.forked_from,
         batch_norms=batch_norms,
+        findings=sources.findings,
         **await _prepare_attack(bus, config, sources.dataset),
     )
     await bus.publish(started)
@@ -247,6 +246,7 @@ async def _put_dataset(bus: EventBus, read: ReadSources, partition: str) -> Ref:
         partition=partition,
         scaling=users.manifest.scaling,
         table=users.manifest.table,
+        findings=doubtful_findings(users.manifest),
     )
     return await put_document(bus.objects, dataset)
 

@@ -112,6 +112,7 @@ class StoredSources:
     base_model: Ref
     partition: str | None
     forked_from: ForkedFrom | None = None
+    findings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -22,7 +22,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
 from fedbus.agents.core.views.privacy import model_privacy_in_words
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_doubts, find_models
 from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
@@ -103,6 +103,7 @@ class RunModel:
         labeller: name of the model that labelled the users' examples, if one did.
         scored_by: the real users who measured ``score``.
         has_visitors: whether the run learns from visitors.
+        doubts: sentences on why its score may mean little.
     """
 
     run: str
@@ -122,6 +123,7 @@ class RunModel:
     labeller: str = ""
     scored_by: tuple[str, ...] = ()
     has_visitors: bool = False
+    doubts: tuple[str, ...] = ()
 
     @property
     def main_format(self) -> ExportFormat:
@@ -185,6 +187,7 @@ async def fetched_model(
             labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
             scored_by=scored.users if scored else (),
             has_visitors=started.config.visitors is not None,
+            doubts=await find_doubts(bus, started, number),
         )
 
 
@@ -313,7 +316,7 @@ def write_model(
         ModelExportError: the model cannot be written in one of the formats. No file of that format is left behind.
     """
     name = f"global model after round {model.round}" if model.round else "base model"
-    about = (
+    about = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in model.doubts) + (
         f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."
     )

@@ -2,6 +2,7 @@
 
 import io
 import sys
+from collections.abc import Iterable
 from typing import Any
 
 from rich.console import Console
@@ -49,6 +50,12 @@ def escape_unprintable() -> None:
 def print_notice(line: str) -> None:
     """Print a line in yellow on standard error, such as the reason why a run does not advance."""
     errors.print(line, style="yellow", soft_wrap=True)
+
+
+def print_warnings(lines: Iterable[object]) -> None:
+    """Print doubts about results in yellow. They go to standard output, so that they stay with the figures."""
+    for line in lines:
+        console.print(f"warning: {line}", style="yellow", soft_wrap=True)
 
 
 def print_progress(line: str) -> None:

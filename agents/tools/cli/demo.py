@@ -37,7 +37,7 @@ from fedbus.agents.tools.analysis.model_export import (
 )
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.cli.console import console, errors, print_notice
+from fedbus.agents.tools.cli.console import console, errors, print_notice, print_warnings
 from fedbus.agents.tools.cli.demo_folder import DATA_FOLDER, STATE_FOLDER, demo_folder
 from fedbus.agents.tools.cli.demo_summary import short_summary, summarised_round
 from fedbus.agents.tools.cli.expected_time import expected_time
@@ -230,6 +230,7 @@ async def _demo(
             # Every further model would repeat the frozen layers. The recording has the trained ones of each round.
             await _write_model(bus, started, chosen, out, Path())
     files = [f"{out / INFERENCE} ({CARD} beside it shows how to use it)", str(out / RECORDING), *saved.lines]
+    print_warnings(saved.report.warnings)
     console.print("", *short_summary(saved.report, chosen), *files, sep="\n", soft_wrap=True)
     return finished.status
 

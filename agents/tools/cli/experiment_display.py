@@ -14,7 +14,7 @@ from rich.live import Live
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.tools.analysis.text_tables import TextTable, ruled_table
-from fedbus.agents.tools.cli.console import console, errors, one_line
+from fedbus.agents.tools.cli.console import console, errors, one_line, print_warnings
 from fedbus.agents.tools.cli.interruption import Interruption
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.terminal_layout import bar, clock, is_plain
@@ -26,7 +26,7 @@ from fedbus.agents.tools.experiments.execution import (
     simulate_runs,
 )
 from fedbus.agents.tools.experiments.measures import FORMS, measures_of
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, notices_of
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, findings_of, notices_of
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.bus.errors import FedbusError
 
@@ -107,12 +107,13 @@ def simulate_and_show(
             run has ended, because it can take long in a large sweep.
     """
     print_notices(notices_of(runs))
-    display = ExperimentDisplay(runs, summary)
+    display, findings = ExperimentDisplay(runs, summary), findings_of(runs)
     live = Live(display, console=errors, refresh_per_second=PER_SECOND, transient=True)
     with Interruption() as interruption, live if errors.is_terminal and runs else contextlib.nullcontext():
         for step in simulate_runs(runs, recordings, workers, stop=interruption.is_noted):
             display.apply(step)
             after_step(display.progress)
+    print_warnings(findings)
     return display.progress, interruption.is_noted()
 
 

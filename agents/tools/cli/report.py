@@ -40,7 +40,7 @@ from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.tables import results_table, table_of
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous
-from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.console import console, print_warnings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import RECORDING, RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
@@ -171,6 +171,7 @@ async def make_report(
     """Call ``save_report``, and print the run's summary and the paths. ``note`` ends the summary's caption."""
     saved = await save_report(bus, run, out, clients=clients, others=others, users=users, photos=photos)
     result, view = saved.report, saved.view
+    print_warnings(result.warnings)
     has_rare_classes = print_rare_classes(view)
     console.print(summary_table(result, note=note))
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))

@@ -15,7 +15,7 @@ import typer
 
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData
 from fedbus.agents.tools.cli.command_groups import spelled
-from fedbus.agents.tools.cli.console import errors, print_notice
+from fedbus.agents.tools.cli.console import errors, print_notice, print_warnings
 from fedbus.agents.tools.cli.data_messages import (
     prepare_command,
     print_line,
@@ -61,8 +61,9 @@ class TerminalListener(PreparationListener):
             raise
 
     def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
-        """Print the datasets, and how to change what is held out if a note is about that."""
+        """Print the datasets, and the command that takes the options which findings or notes on the split name."""
         notes = [note for note in data.notes if "--split" in note or "--user " in note]
+        findings = data.manifests[0].findings
         if has_labels:
             print_prepared(data)
         else:
@@ -70,8 +71,9 @@ class TerminalListener(PreparationListener):
                 print_summary(manifest, folder, with_labels=False)
             for note in notes:
                 print_line(note)
-        if notes:
-            self.note(f"To change what is held out, {_BY_HAND_ADVICE}")
+            print_warnings(findings)
+        if (has_options := any("--" in finding.advice for finding in findings)) or notes:
+            self.note(f"To {'settle a warning' if has_options else 'change what is held out'}, {_BY_HAND_ADVICE}")
             self.note(f"  {_command_by_hand(preparation)}")
 
     def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:

@@ -16,11 +16,12 @@ import typer
 from rich.live import Live
 
 from fedbus.agents.core.schemas.events import Progress, RunFinished
+from fedbus.agents.core.views.doubts import run_doubts
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.report import read_details
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
-from fedbus.agents.tools.cli.console import console, print_notice
+from fedbus.agents.tools.cli.console import console, print_notice, print_warnings
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line, progress_line
 from fedbus.agents.tools.cli.report import print_rare_classes
 from fedbus.agents.tools.cli.shared_options import RunArgument
@@ -66,9 +67,11 @@ async def watch(
         else:
             with run_display(run, since=since) as display:
                 status = (await follow_to_the_end(bus, display)).status
+            details = None
             # The summary needs an object that a broker can have lost.
             with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
-                await read_details(bus, display.view)
+                details = await read_details(bus, display.view)
+            print_warnings(run_doubts(display.view, details))
             print_rare_classes(display.view)
     raise typer.Exit(0 if status == "completed" else 1)
 

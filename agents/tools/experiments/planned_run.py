@@ -20,7 +20,8 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.data_defaults import check_model
+from fedbus.agents.runtime.run_control.data_checks import doubtful_findings
+from fedbus.agents.runtime.run_control.data_defaults import check_model, manifest_in
 from fedbus.agents.runtime.run_control.data_notices import data_notices
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names
 from fedbus.agents.runtime.run_control.run_sources import RunSources
@@ -142,6 +143,12 @@ def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
     }
     of_data = {label: data_notices(run.config, run.sources) for label, run in every.items()}
     return [*_merged(of_data), *_merged(of_protection)]
+
+
+def findings_of(runs: Sequence[PlannedRun]) -> list[str]:
+    """Return each doubtful finding of the runs' data once, with the runs' labels unless all have it."""
+    found = {run.label: doubtful_findings(manifest_in(run.sources.users)) for run in runs}
+    return [it.text for it in _merged({label: [Notice(line, True) for line in found[label]] for label in found})]
 
 
 def _merged(by_label: Mapping[str, Sequence[Notice]]) -> list[Notice]:

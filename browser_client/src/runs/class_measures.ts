@@ -34,7 +34,7 @@ export function measuredClasses(details: ClassResults, model: 'base' | 'updated'
   return known.get(confusion)!;
 }
 
-const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
+export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
 /** Return the unweighted mean of each measure over the classes that have it. */
 export function meansOf(classes: readonly Measures[]): Measures {

@@ -44,6 +44,7 @@ export function meaningOf(name: string, value: string, settings: Flat = new Map(
 
 /** The parts of a `run.started` event that determine how the run proceeds. */
 export interface RunStart {
+  readonly findings?: readonly string[];
   readonly config: unknown;
   readonly partition?: string;
   readonly dataset: Ref;

@@ -1,5 +1,12 @@
 import { expect, test } from 'vitest';
-import { asking, fieldsFor, usedColumns, withColumn, withOption } from '../../src/dashboard/data/options';
+import {
+  asking,
+  fieldsFor,
+  usedColumns,
+  withArguments,
+  withColumn,
+  withOption,
+} from '../../src/dashboard/data/options';
 import type { DataSummary } from '../../src/schemas/generated/uploads';
 
 const column = (name: string): { name: string; type: string; content: string } => ({
@@ -75,4 +82,12 @@ test('photos have a model and a labeller, and only photos do', () => {
   expect(fieldsFor({ ...images, kind: 'texts' }).map(({ name }) => name)).toEqual(['classes_from', 'read_as']);
   // Without a summary, a model that cannot be loaded can still be replaced.
   expect(asking([], 'model', ['a/vit'])[0]).toMatchObject({ name: 'model', other: expect.any(String) });
+});
+
+test('the arguments of a finding are added to the options', () => {
+  const words = ['--distinct', '--gap-code', 'chol=-9', '--gaps', 'fill', '--without', '--odd'];
+  const options = withArguments({ without: ['id'] }, words);
+  expect(options).toEqual({ distinct: true, gap_code: ['chol=-9'], gaps: 'fill', without: ['id', '--odd'] });
+  expect(withArguments(options, words)).toEqual(options);
+  expect(withArguments({ column: ['age', 'mrn'] }, ['--user', 'mrn'])).toEqual({ column: ['age'], user: 'mrn' });
 });

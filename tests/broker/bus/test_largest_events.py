@@ -11,10 +11,12 @@ from fedbus.agents.core.labels.labels import MAX_DATA_BYTES, MAX_DROPPED, fittin
 from fedbus.agents.core.schemas import events, protection, results
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LabellingSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
 from fedbus.bus.schemas.payload import Payload, payloads
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Ref
+from fedbus.data.findings import MAX_FINDINGS
 
 NAME = "n" * 64
 TEXT = "\x01" * 500
@@ -124,6 +126,7 @@ FIELDS: dict[str, Any] = {
     "through": MANY,
     "outliers": (10**12 - 1,) * events.MAX_OUTLIERS,
     "batch_norms": (10**9,) * events.MAX_BATCH_NORMS,
+    "findings": (TEXT[0] * MAX_FINDING_LENGTH,) * MAX_FINDINGS,
     "negative_variances": MANY,
     "strategy": TEXT[:128],
     "updates": MAX_SIMULATED_USERS,

@@ -19,6 +19,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
 from fedbus.agents.core.views.classes import ClassResults, rare_classes
 from fedbus.agents.core.views.cost import MEGABYTE
+from fedbus.agents.core.views.doubts import run_doubts
 from fedbus.agents.core.views.metric import leading_measure, metric_of
 from fedbus.agents.core.views.privacy import Privacy, privacy_of
 from fedbus.agents.core.views.real_user import RealUserView
@@ -213,6 +214,7 @@ class RunReport(Frozen):
     run: str
     status: Literal["running", "completed", "failed", "cancelled"]
     reason: str = ""
+    warnings: tuple[str, ...] = optional((), "that the model is no better than a guess, and findings of the data")
     seed: int
     users: int
     images_per_user: int | None = Field(description="null for real users")
@@ -321,6 +323,7 @@ def build_report(
         run=view.run,
         status=finished.status if finished else "running",
         reason=finished.reason if finished else "",
+        warnings=run_doubts(view, details),
         seed=config.seed,
         users=view.users,
         images_per_user=config.images_per_user if view.has.labels else None,

@@ -176,6 +176,19 @@ export function withOption(options: Options, name: string, value: string): Optio
   return value === '' ? others : { ...others, [name]: value };
 }
 
+/** Return the options with the arguments of `fedbus data prepare` that a finding advises. */
+export function withArguments(options: Options, [flag, ...rest]: readonly string[]): Options {
+  if (flag === undefined) return options;
+  const name = flag.slice(2).replaceAll('-', '_');
+  if (name === 'distinct') return withArguments({ ...options, [name]: true }, rest);
+  const value = rest.shift()!;
+  const others = (list: string): string[] => ((options[list] ?? []) as string[]).filter((each) => each !== value);
+  const next = { ...withOption(options, name, value) };
+  if (['without', 'gap_code', 'column'].includes(name)) next[name] = [...others(name), value];
+  if (next.column && ['without', 'user'].includes(name)) next.column = others('column');
+  return withArguments(next, rest);
+}
+
 /**
  * Return the columns that the model gets with these options. The summary may be that of earlier options, while the
  * gateway prepares the data again.

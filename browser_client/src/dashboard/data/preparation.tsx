@@ -8,8 +8,8 @@ import { DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
 import { messageOf } from '../../training/engine';
 import { isLost, useModel } from '../context';
 import { capital, counted, quantity } from '../format';
-import { Banner, Bar, Card, ExternalText, Problem } from '../parts/elements';
-import { Columns, DataOptions, withColumn } from './options';
+import { Banner, Bar, Card, ExternalText, Problem, Warning } from '../parts/elements';
+import { Columns, DataOptions, withArguments, withColumn } from './options';
 import { Examples, Figures, Labels, Notes } from './summary';
 import { type DataState, dataState, type Options } from './upload';
 
@@ -42,8 +42,22 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
             <b>One question about your data.</b> Only you know the answer.
           </p>
         )}
+        {summary?.findings.map(({ evidence, advice, options: words }) => (
+          <Warning key={evidence} text={`${evidence}; ${advice}`}>
+            {words.length > 0 && (
+              <button type="button" onClick={() => prepare(withArguments(options, words))}>
+                Apply
+              </button>
+            )}
+          </Warning>
+        ))}
         {summary !== null && <Figures summary={summary} />}
         <DataOptions summary={summary} problem={problem} options={options} onChange={prepare} />
+        {Object.keys(options).length > 0 && (
+          <button type="button" onClick={() => prepare({})}>
+            Undo all choices
+          </button>
+        )}
         {summary !== null && <Notes summary={summary} />}
       </Card>
       {summary !== null && (

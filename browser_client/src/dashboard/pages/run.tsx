@@ -39,6 +39,7 @@ import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria, thin
 import type { OpenRun } from '../model';
 import { Curves } from '../parts/charts';
 import { Classes, Confusion } from '../parts/classes';
+import { Doubts } from '../parts/doubts';
 import { Downloads } from '../parts/downloads';
 import { Banner, Bar, Card, Chip, ExternalText, Heading, Link, ReservedCards } from '../parts/elements';
 import { Headline } from '../parts/headline';
@@ -71,6 +72,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
     <>
       <RunHeading run={run} />
       <Subject run={run} />
+      <Doubts run={run} details={details} />
       <Ended view={view} />
       <div class="overview">
         <Headline view={view} details={details} />

@@ -37,6 +37,13 @@ export const Problem = ({ children }: { children: ComponentChildren }): JSX.Elem
 export const Banner = (props: { id?: string; role?: 'alert'; children: ComponentChildren }): JSX.Element | null =>
   props.children === '' ? null : <p class="banner" data-kind="problem" {...props} />;
 
+/** A reason to doubt data or figures. */
+export const Warning = ({ text, children }: { text: string; children?: ComponentChildren }): JSX.Element => (
+  <Banner>
+    <b>Warning:</b> <ExternalText>{text}</ExternalText> {children}
+  </Banner>
+);
+
 /** A progress bar, filled up to `share`. A line at `mark` shows a target, such as the quorum. Both are from 0 to 1. */
 export function Bar({ label, share, mark }: { label: string; share: number; mark?: number }): JSX.Element {
   const full = 100 * Math.max(0, Math.min(1, share));

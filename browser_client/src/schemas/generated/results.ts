@@ -9,6 +9,10 @@ export const POOLED_EXAMPLES = 50;
 export const MOST_POOLS = 40;
 /** Ranges of accuracy in a histogram. */
 export const BINS = 10;
+/** A model beats a guess with more than this multiple of its mean recall. */
+export const BETTER_RECALL = 1.1;
+/** From this mean AUC on, probabilities tell classes apart. */
+export const USEFUL_AUC = 0.7;
 /** Classes are imbalanced if one has this multiple of the average share. */
 export const UNEVEN_RATIO = 1.2;
 /** Most users that a summary lists. */

@@ -1,0 +1,42 @@
+"""Say why a run's figures may mean little: its model is no better than a guess, or its data have findings."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
+from fedbus.agents.core.schemas.measures import ACCURACY, R2
+from fedbus.agents.core.views.run import RunView
+
+BETTER_RECALL = 1.1
+"""A model with more than this multiple of a guess's mean recall finds smaller classes, whatever its accuracy is."""
+USEFUL_AUC = 0.7
+"""From this mean AUC on, probabilities tell classes apart, even if the largest class always wins."""
+
+
+def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
+    """Return the doubts about a run. Its newest model, which ``details`` describe, counts once the run has ended."""
+    return model_doubts(view.started, view.finished and view.newest_evaluation, details) if view.started else ()
+
+
+def model_doubts(
+    started: RunStarted, evaluation: ModelEvaluated | None, details: EvaluationDetails | None
+) -> tuple[str, ...]:
+    """Return a sentence if a trained model is no better than a guess, and then the findings of its data."""
+    if evaluation is None or not evaluation.round or not (guess := _unbeaten_guess(evaluation, details)):
+        return started.findings
+    return f"the model of round {evaluation.round} is no better than always guessing {guess}", *started.findings
+
+
+def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | None) -> str:
+    score = evaluation.updated
+    if score.metric is R2:
+        return "" if score.accuracy else f"the mean of the held-out examples: {R2.named(score.value or 0)}"
+    if details is None or len(recalls := [each for each in details.updated.per_class if each is not None]) < 2:
+        return ""
+    correct, examples, _ = details.updated.counts
+    # The recalls of a guess add up to 1.
+    if sum(correct) > max(examples) or sum(recalls) > BETTER_RECALL:
+        return ""
+    own, guessed = (ACCURACY.text(count / sum(examples)) for count in (sum(correct), max(examples)))
+    ranks = f"; only its probabilities are better (AUC {score.auc:.3f})" if (score.auc or 0) >= USEFUL_AUC else ""
+    return f"the most frequent class: accuracy {own} against {guessed}{ranks}"

@@ -1,0 +1,30 @@
+/** Warnings before a run's figures. Mirrors agents/core/views/doubts.py. */
+import type { JSX } from 'preact';
+import { keptRounds, type ScoredRound } from '../../runs/best';
+import { measuredClasses, sum } from '../../runs/class_measures';
+import type { ClassResults } from '../../runs/details';
+import { BETTER_RECALL, USEFUL_AUC } from '../../schemas/generated/results';
+import { runStartOf } from '../context';
+import { percent } from '../format';
+import type { OpenRun } from '../model';
+import { Warning } from './elements';
+
+export function Doubts({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element[] {
+  const { view } = run.playback;
+  const last = keptRounds(view).at(-1);
+  const guess = view.finished_at !== null && last?.round ? unbeatenGuess(last.score, details) : '';
+  const first = guess === '' ? [] : [`the model of round ${last!.round} is no better than always guessing ${guess}`];
+  return [...first, ...(runStartOf(run)?.findings ?? [])].map((text) => <Warning key={text} text={text} />);
+}
+
+export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null): string {
+  if (score.mean_absolute_error !== null) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
+  const classes = details === null ? [] : measuredClasses(details, 'updated');
+  const sizes = classes.map(({ examples }) => examples);
+  const correct = sum(classes.map(({ index }) => details!.updated.confusion[index]![index] ?? 0));
+  const recalls = sum(classes.map(({ recall }) => recall!));
+  if (classes.length < 2 || correct > Math.max(...sizes) || recalls > BETTER_RECALL) return '';
+  const [own, guessed] = [correct, Math.max(...sizes)].map((count) => percent(count / sum(sizes), 1));
+  const ranks = `; only its probabilities are better (AUC ${score.auc?.toFixed(3)})`;
+  return `the most frequent class: accuracy ${own} against ${guessed}${(score.auc ?? 0) >= USEFUL_AUC ? ranks : ''}`;
+}

@@ -1,0 +1,104 @@
+"""Results begin with the reasons to doubt them: a model that is no better than a guess, and findings of the data."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+import fedbus
+from fedbus.agents.core.learning.scores import ClassScores, EvaluationDetails
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.doubts import model_doubts
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.agents.tools.analysis.model_export import check_model_outputs
+from fedbus.agents.tools.cli.main import app
+from fedbus.data.dataset import load_dataset, write_dataset
+from fedbus.data.findings import Finding
+
+FINDINGS = (
+    Finding(kind="leak", evidence="<b>kind\ndecides", advice="--without kind helps", options=("--without", "kind")),
+    Finding(kind="codes", evidence="harmless", advice="look", doubtful=False),
+    *(Finding(kind="long", evidence=letter * 5_000, advice="look") for letter in "列行値"),
+)
+LEAK = "<b>kind decides; --without kind helps (in fedbus data prepare)"
+GUESS = "the model of round 1 is no better than always guessing the "
+SMALL = ("--users", "2", "--examples", "4", "--rounds", "1", "--workers", "1")
+
+
+@pytest.fixture(scope="module")
+def data(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return images with findings. All look the same, so that no model can beat a guess."""
+    folder, sample = tmp_path_factory.mktemp("doubts"), load_dataset(DEFAULT_USERS_DATA)
+    header = sample.manifest.model_copy(update={"findings": FINDINGS})
+    entries = list({entry.label: entry for entry in sample.manifest.images}.values())
+    for name in ("users", "held_out"):
+        write_dataset(folder / name, header, entries, 0 * sample.examples[: len(entries)])
+    return folder / "users"
+
+
+@pytest.fixture(scope="module")
+def plain() -> RunView:
+    return fedbus.simulate(users=2, rounds=1, workers=1).view
+
+
+def typed(*words: object) -> str:
+    result = CliRunner().invoke(app, list(map(str, words)))
+    assert result.exit_code == 0, result.output
+    return result.stdout
+
+
+def test_summary_report_card_and_later_runs_repeat_the_doubts(data: Path, tmp_path: Path) -> None:
+    out, first = tmp_path / "out", f"{GUESS}most frequent class: accuracy 10.0% against 10.0%"
+    summary = typed("simulate", "--data", data, *SMALL, "-o", out, "--include", "all")
+    assert f"warning: {first}\nwarning: {LEAK}\n" in summary.partition(": completed")[0]
+    assert "harmless" not in summary
+    assert json.loads((out / "report.json").read_bytes())["warnings"][:2] == [first, LEAK]
+    check_model_outputs(out)
+    typed("model", "export", out, "-o", tmp_path / "model", "--format", "raw")
+    paragraphs = (tmp_path / "model/README.md").read_text().split("\n\n")
+    assert paragraphs[2] == f"**Warning:** {first}"
+    assert paragraphs[3].startswith(r"**Warning:** \<b")
+    assert LEAK in typed("simulate", "--from", out, "--workers", "1")
+
+
+def test_a_program_gets_the_doubts(data: Path, caplog: pytest.LogCaptureFixture) -> None:
+    report = fedbus.simulate(data=data, users=2, rounds=1, workers=1).report()
+    assert caplog.messages == [f"warning: {line}" for line in report.warnings]
+    assert repr(report).startswith(f"warning: {GUESS}")
+    assert "Warning: &lt;b&gt;kind" in report._repr_html_()
+
+
+def test_a_comparison_names_each_finding_once(data: Path, tmp_path: Path) -> None:
+    assert typed("compare", "fedavg", "fedavgm", "--seeds", 2, "--data", data, *SMALL, "-o", tmp_path).count(LEAK) == 1
+
+
+def test_a_run_without_findings_stores_nothing_about_them(plain: RunView) -> None:
+    assert plain.started is not None
+    assert "findings" not in plain.started.model_dump_json()
+
+
+@pytest.mark.parametrize(
+    ("confusion", "score", "ending"),
+    [
+        (((95, 0), (5, 0)), Score(accuracy=0.95, auc=0.5), "class: accuracy 95.0% against 95.0%"),
+        (((95, 0), (5, 0)), Score(accuracy=0.95, auc=0.9), "only its probabilities are better (AUC 0.900)"),
+        (((85, 10), (1, 4)), Score(accuracy=0.89), None),
+        (((26, 24), (25, 25)), Score(accuracy=0.51), None),
+        (((9, 0), (0, 0)), Score(accuracy=1), None),
+        (((9, 0), (1, 0)), Score(accuracy=0.2, mean_absolute_error=1), None),
+        (((9, 0), (0, 1)), Score(accuracy=0, negative_r2=-3.6, mean_absolute_error=1), "examples: R² -3.600"),
+    ],
+)
+def test_only_a_model_that_beats_no_guess_is_doubted(
+    plain: RunView, confusion: tuple[tuple[int, ...], ...], score: Score, ending: str | None
+) -> None:
+    recalls = tuple(row[at] / sum(row) if any(row) else None for at, row in enumerate(confusion))
+    scores = ClassScores(per_class=recalls, confusion=confusion)
+    details = EvaluationDetails(classes=("a", "b"), base=scores, updated=scores)
+    assert plain.started is not None
+    doubts = model_doubts(plain.started, plain.evaluations[1].model_copy(update={"updated": score}), details)
+    assert doubts[0].endswith(ending) if ending else not doubts
