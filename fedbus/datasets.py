@@ -4,25 +4,25 @@ from __future__ import annotations
 
 import atexit
 import inspect
+import logging
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from fedbus.agents.runtime.run_control.data_defaults import ensure_artifacts
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
 from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
 from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.logs import escaped
 from fedbus.data.dataset import USERS
+from fedbus.data.findings import Finding
+from fedbus.data.preparing.in_memory import with_tables
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
-from fedbus.data.tables.table import Table, table_of_frame
 from fedbus.data.wording import some_of
-
-if TYPE_CHECKING:
-    from pandas import DataFrame
 
 _SHOWN_NAMES = 12
 """Number of classes, and of columns that were left out, that are printed by name. ``Dataset.summary`` has more."""
@@ -62,7 +62,7 @@ class Dataset:
 
     Attributes:
         folder: Folder of two datasets: ``users`` to train on, and ``held_out`` to evaluate on.
-        summary: What was understood, as typed fields: classes, columns, skipped rows and examples.
+        summary: What was understood, as typed fields: classes, columns, skipped rows, findings and examples.
     """
 
     def __init__(self, folder: Path, summary: DataSummary) -> None:
@@ -107,17 +107,21 @@ def _with_options(function: _Function) -> _Function:
 
 @_with_options
 def prepare(
-    source: str | os.PathLike[str] | DataFrame,
+    source: str | os.PathLike[str] | object,
     out: str | os.PathLike[str] | None = None,
     *,
-    held_out: float | str | os.PathLike[str] | DataFrame | None = None,
+    held_out: float | str | os.PathLike[str] | object | None = None,
     like: str | os.PathLike[str] | Dataset | None = None,
     **options: Any,
 ) -> Dataset:
     """Convert data for a run, like ``fedbus data prepare``, whose options have the same names.
 
+    Findings, such as a column that gives the label away, go to the logger ``fedbus`` as warnings.
+
     Args:
-        source: A table (CSV, Excel, Parquet, JSON …), a data frame, a folder of images or texts, or a ZIP file.
+        source: A table (CSV, Excel, Parquet, JSON …), a data frame, a folder of images or texts, or a ZIP file. Also
+            arrays as ``(x, y)`` or as a dict, and a dataset of torch or Hugging Face. For data in memory, ``user`` may
+            be a sequence with the user of each example.
         out: Folder for the datasets. By default, they are deleted when the program ends.
         held_out: Examples for evaluation: a fraction of the source, or another source. By default, the source's own
             test part, or else a fifth.
@@ -130,6 +134,8 @@ def prepare(
     """
     if unknown := options.keys() - _OPTIONS.keys():
         raise TypeError(f"prepare() got an unexpected keyword argument {min(unknown)!r}")
+    owners = None if isinstance(options.get("user"), str) else options.pop("user", None)
+    options |= {name: [text] for name, text in options.items() if _OPTIONS[name].is_repeated and isinstance(text, str)}
     given: dict[str, Any] = {
         _OPTIONS[name].field_name: Path(value) if _OPTIONS[name].is_path else value
         for name, value in options.items()
@@ -140,18 +146,20 @@ def prepare(
         _source(source),
         folder,
         like=like.folder / USERS if isinstance(like, Dataset) else None if like is None else Path(like),
-        held_out=held_out if held_out is None or isinstance(held_out, float) else _source(held_out),
+        held_out=_source(held_out),
         default_share=HELD_OUT_SHARE,
         for_new_model=True,
         **given,
     )
-    prepared = prepare_data(request)
+    prepared = prepare_data(with_tables(request, owners))
     users, evaluated = prepared.datasets
+    for finding in users.manifest.findings:
+        logging.getLogger("fedbus").warning(_in_python(finding))
     return Dataset(folder, summarise(users.manifest.name, users, evaluated, prepared.notes))
 
 
-def _source(source: str | os.PathLike[str] | DataFrame) -> Path | Table:
-    return Path(source) if isinstance(source, str | os.PathLike) else table_of_frame(source)
+def _source(source: object) -> Any:
+    return Path(source) if isinstance(source, str | os.PathLike) else source
 
 
 def _lines(summary: DataSummary) -> Iterator[str]:
@@ -180,6 +188,21 @@ def _lines(summary: DataSummary) -> Iterator[str]:
         )
     for number, note in enumerate(summary.notes):
         yield _line("notes" if number == 0 else "", note)
+    for finding in summary.findings:
+        yield _line("warning", _in_python(finding))
+
+
+def _in_python(finding: Finding) -> str:
+    """Return a finding, followed by its options as arguments of ``prepare``."""
+    arguments: dict[str, Any] = {}
+    options = {option.flag: option for option in options_of(Preparation).values()}
+    words = iter(finding.options)
+    for option in (options[flag] for flag in words):
+        value = True if option.value_type is bool else next(words)
+        value = float(value) if option.name == "held_out" else value
+        arguments[option.name] = [*arguments.get(option.name, ()), value] if option.is_repeated else value
+    call = ", ".join(f"{name}={value!r}" for name, value in arguments.items())
+    return escaped(f"{finding} (in Python: {call})" if call else str(finding))
 
 
 def _line(name: str, text: str) -> str:

@@ -14,8 +14,8 @@ import pickle
 import re
 import shlex
 import zipfile
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import IO, Any, Literal
@@ -29,7 +29,7 @@ from fedbus.data.errors import SourceMissingError, TableError
 from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
 from fedbus.data.tables.table import check_shape
-from fedbus.data.wording import size_text
+from fedbus.data.wording import OTHER_DATA, size_text
 
 Arrays = dict[str, NDArray[Any]]
 Format = Literal["NPZ", "NPY", "MATLAB", "HDF5", "PyTorch", "pickle", "joblib"]
@@ -127,11 +127,30 @@ def _read(path: Path) -> Arrays:
     try:
         found.add("", _READERS[format_](path, found))
     except _ForeignObjectError as error:
-        raise TableError(
-            f"cannot read {path}: the {format_} file has Python objects ({error}), and loading them can run any code",
-            hint=f"if you trust the file, {_conversion_hint(path, format_, str(error))}",
-        ) from error
+        reason = f"the {format_} file has Python objects ({error}), and loading them can run any code"
+        raise _code_error(path, format_, reason, str(error)) from error
     return found.arrays
+
+
+def _code_error(path: Path, format_: Format, reason: str, objects: str = "") -> TableError:
+    """Return the error for a file that only code can restore. It keeps the arguments of its hint for `converting`."""
+    hint = f"if you trust the file, {_conversion_hint(path, format_, objects)}"
+    error = TableError(f"cannot read {path}: {reason}", hint=hint)
+    vars(error)["conversion"] = path, format_, objects
+    return error
+
+
+@contextmanager
+def converting(folder: Path, files: Sequence[Path] = ()) -> Iterator[None]:
+    """Widen the block's advice to convert a file to all such files of a folder, or to those among `files`."""
+    try:
+        yield
+    except TableError as error:
+        if "conversion" not in vars(error):
+            raise
+        path, format_, objects = vars(error)["conversion"]
+        hint = f"if you trust the files, {_conversion_hint(path, format_, objects, folder, files)}"
+        raise TableError(error.message, hint=hint) from None
 
 
 class _Collector:
@@ -200,7 +219,7 @@ class _Collector:
             plain = value.decode("utf-8", "replace") if isinstance(value, bytes) else value
             return np.array(plain if isinstance(plain, str | int | float) else None, object)
         self._spend(math.prod(value.shape) * value.dtype.itemsize)
-        array = np.asarray(_dense(value))
+        array = np.asarray(dense(value))
         if array.dtype.kind in "SUO":
             check_shape(self._path, "an array of texts", array.shape)
         if array.dtype.kind in "SO":
@@ -219,11 +238,11 @@ def _named(values: tuple[Any, ...] | list[Any]) -> Any:
     return dict(zip(("x", "y") if len(values) == 2 else map("arr_{}".format, range(len(values))), values, strict=True))
 
 
-def _dense(value: Any) -> Any:
+def dense(value: Any) -> Any:
     """Convert sparse matrices of scipy and tensors of PyTorch, which numpy cannot read itself."""
     if hasattr(value, "toarray"):
         return value.toarray()
-    return value.detach().to_dense().numpy() if hasattr(value, "detach") else value
+    return value.detach().cpu().to_dense().numpy() if hasattr(value, "detach") else value
 
 
 def _unpacked_size(path: Path) -> int:
@@ -267,10 +286,7 @@ def _read_pickle(path: Path, found: _Collector) -> Any:
 
 
 def _refuse_joblib(path: Path, found: _Collector) -> None:
-    raise TableError(
-        f"cannot read {path}: it is a file of joblib, and loading it with joblib can run any code",
-        hint=f"if you trust the file, {_conversion_hint(path, 'joblib')}",
-    )
+    raise _code_error(path, "joblib", "it is a file of joblib, and loading it with joblib can run any code")
 
 
 def _read_torch(path: Path, found: _Collector) -> Any:
@@ -442,8 +458,10 @@ def _as_bytes(content: Any) -> Any:
     return content.encode("latin-1") if isinstance(content, str) else content
 
 
-def _conversion_hint(path: Path, format_: Format, objects: str = "") -> str:
-    """Return a hint with three statements of Python that write an NPZ file, or a CSV file for a data frame.
+def _conversion_hint(
+    path: Path, format_: Format, objects: str = "", folder: Path | None = None, files: Sequence[Path] = ()
+) -> str:
+    """Return a hint with statements of Python that write an NPZ file, or a CSV file for a data frame.
 
     They form one shell command, because errors are printed as one line.
 
@@ -451,18 +469,24 @@ def _conversion_hint(path: Path, format_: Format, objects: str = "") -> str:
         path: the file to convert.
         format_: its format.
         objects: the class of its content, such as "pandas.DataFrame", if only code can restore it.
+        folder: a folder in which all files with its ending are converted. `files` limits them.
     """
-    file, is_frame = json.dumps(str(path), ensure_ascii=False), objects.startswith("pandas")
-    out = f"{path.name.partition('.')[0]}-converted.{'csv' if is_frame else 'npz'}"
-    target = json.dumps(out, ensure_ascii=False)
+    text, is_frame = partial(json.dumps, ensure_ascii=False, default=str), objects.startswith("pandas")
+    ending = ".csv" if is_frame else ".npz"
+    out = f"{folder.resolve().name}-converted" if folder else f"{path.name.partition('.')[0]}-converted{ending}"
+    file, target = ("file", "out") if folder else (text(path), text(out))
     pair = 'zip("xy", [content] if hasattr(content, "shape") else content)'
     arrays = f'(content.items() if hasattr(content, "items") else {pair})'
-    save = f"np.savez({target}, **{{name: np.array(list(a)) for name, a in {arrays} if np.ndim(a)}})"
+    plain = 'a.toarray() if hasattr(a, "toarray") else b.tolist() if b.dtype == object else b'
+    save = f"np.savez({target}, **{{str(name): np.array({plain}) for name, a in {arrays} if np.ndim(a) for b in [np.asarray(a)]}})"
     match format_:
         case "NPZ":
-            imported, load = "", f"np.load({file}, allow_pickle=True)"
+            # An array without axes can hold a dictionary of arrays, as in the files of PFLlib.
+            inner = '[((n + "/") * (len(z) > 1) + k, v) for k, v in a[()].items()] if type(a[()]) is dict else [(n, a)]'
+            opened = f"for z in [np.load({file}, allow_pickle=True)] for n, a in z.items()"
+            imported, load = "", f"dict(pair {opened} for pair in ({inner}))"
         case "NPY":
-            imported, load = "", f"np.load({file}, allow_pickle=True).tolist()"
+            imported, load = "", f"np.load({file}, allow_pickle=True)[()]"
         case "PyTorch":
             imported, load = ", torch", f'torch.load({file}, map_location="cpu", weights_only={not objects})'
         case "pickle":
@@ -479,6 +503,21 @@ def _conversion_hint(path: Path, format_: Format, objects: str = "") -> str:
     if is_frame:
         save = f"content.to_csv({target}, index=False)"
     elif objects.startswith(("torch.utils.data", "torchvision.datasets")):
-        save = f"np.savez({target}, x=[np.asarray(x) for x, _ in content], y=[int(y) for _, y in content])"
+        save = f"np.savez({target}, x=[np.asarray(x) for x, _ in content], y=[np.asarray(y) for _, y in content])"
     program = f"import numpy as np{imported}; content = {load}; {save}"
-    return f"write {out} with this command, and prepare that file: python -c {shlex.quote(program)}"
+    if folder:
+        named = [file for file in files if file.suffix == path.suffix]
+        found = (
+            f"map(Path, {text(named)})"
+            if named
+            else f"sorted(Path({text(folder)}).rglob({text('[!.]*' + path.suffix)}))"
+        )
+        program = (
+            f"import numpy as np{imported}; from pathlib import Path; "
+            f"[(out.parent.mkdir(parents=True, exist_ok=True), {save}) for file in {found} for content in [{load}] "
+            f'for out in [Path({text(out)}, file.relative_to({text(folder)})).with_suffix("{ending}")]]'
+        )
+    return (
+        f"pass the content to fedbus.prepare (see {OTHER_DATA}), or write {out} with this command, and prepare that "
+        f"{'folder' if folder else 'file'}: python -c {shlex.quote(program)}"
+    )

@@ -155,9 +155,13 @@ def _read_split(folder: Path) -> Table:
     if not batches:
         raise TableError(f"{folder} has no rows")
     with reading(folder, TableError, KeyError, ValueError, hint="save the dataset again"):
-        columns = _joined(batches)
+        return with_features(str(folder), _joined(batches), features)
+
+
+def with_features(source: str, columns: Mapping[str, Any], features: Mapping[str, Any]) -> Table:
+    """Return a table with the class names and the pixels that the features of the library `datasets` declare."""
     pixels = {name: column.astype(np.uint8) for name, column in columns.items() if _is_pixels(features.get(name))}
-    return Table(str(folder), {**columns, **pixels}, classes=_class_names(features))
+    return Table(source, {**columns, **pixels}, classes=_class_names(features))
 
 
 def _load_arrow(file: Path) -> Table:

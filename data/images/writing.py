@@ -35,7 +35,7 @@ from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, as_size
 from fedbus.data.images.decoding import Levels, open_upright, read_image, read_levels, read_shape
 from fedbus.data.tables.origin import Origin
-from fedbus.data.wording import Progress, some_of
+from fedbus.data.wording import OTHER_DATA, Progress, some_of
 
 FLUSH_BYTES = 16 * 1024 * 1024
 """Bytes of decoded images that are collected before they are written."""
@@ -190,7 +190,8 @@ def _no_images_error(files: int, skipped: Sequence[SkippedEntry]) -> Preparation
     reason = f"; {skipped[0].source}: {skipped[0].reason}" if skipped else ""
     return PreparationError(
         f"none of the {files} files is a readable image{reason}",
-        hint="a folder counts as text only if all its files are UTF-8 text and none is empty",
+        hint="a folder counts as text only if all its files are UTF-8 text and none is empty; for other formats, see "
+        + OTHER_DATA,
     )
 
 

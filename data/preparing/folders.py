@@ -20,7 +20,7 @@ import numpy as np
 from fedbus.data.encodings import is_text
 from fedbus.data.errors import PreparationError, QuestionError, TableError
 from fedbus.data.file_access import files_below
-from fedbus.data.formats.arrays import array_format, read_npy_files
+from fedbus.data.formats.arrays import array_format, converting, read_npy_files
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist_folder
 from fedbus.data.formats.part_names import WHOLE, group_by_part, part_name
 from fedbus.data.formats.table_files import has_table, read_table, verdict_on
@@ -34,6 +34,7 @@ from fedbus.data.preparing.options import TEXT_OPTIONS, SourceOptions
 from fedbus.data.preparing.parts import Part
 from fedbus.data.preparing.table_images import file_column, table_of
 from fedbus.data.preparing.table_use import possible_labels
+from fedbus.data.preparing.unlearned import OWN_CODE_HINT, is_sound, sound_error
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.notation import Notation
@@ -51,7 +52,9 @@ _JUDGED_FILES = 50
 _NOTABLE_SHARE = 0.2
 """Share of a folder's bytes in possible tables above which fedbus asks. A few of many poems look regular by chance."""
 BOXES_REASON = "fedbus classifies whole images and finds no objects in them"
-BOXES_HINT = "put the images, or their objects cut out, into one folder for each class"
+BOXES_HINT = f"put the images, or their objects cut out, into one folder for each class; {OWN_CODE_HINT}"
+_SOUNDS_PER_IMAGE = 10
+"""Recordings for each image above which the images only illustrate a dataset of sound."""
 _PEEK_BYTES = 1 << 16
 """Bytes that are read at each end of a file. COCO lists its images first, and its boxes last."""
 _PEEKED_FILES = 5
@@ -88,7 +91,8 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
         if data and all(path.suffix == ".npy" for path in data):
             return {WHOLE: _classes_of_arrays(folder, [path for path in files() if path.suffix == ".npy"], options)}
     if may_have_tables and (tables := _tables_in(files(), options, note)):
-        return _table_parts(folder, tables, options, note)
+        with converting(folder):
+            return _table_parts(folder, tables, options, note)
     if not (has_images or options.wants_windows):
         undescribed = (path for path in files() if not _DESCRIPTION_NAME.fullmatch(path.name))
         if classified := read_text_classes(folder, undescribed, options, note):
@@ -101,6 +105,10 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
         # Among other texts, "train" and "test" are words of a title.
         groups = groups if groups and WHOLE not in groups else {WHOLE: list(texts)}
         return {part: {name: texts[name] for name in names} for part, names in groups.items()}
+    if any(is_sound(path.name) for path in first):
+        endings = [path.suffix.lower() for path in files() if {*options.without}.isdisjoint(path.parts)]
+        if sum(map(is_sound, endings)) > _SOUNDS_PER_IMAGE * sum(ending in image_suffixes() for ending in endings):
+            raise sound_error(folder)
     options.reject_except(("classes_from", "without"), "a folder with files that are not text")
     return _image_parts(folder, files(), options, leave_out, note)
 
@@ -166,7 +174,8 @@ def _classes_of_arrays(folder: Path, files: Sequence[Path], options: SourceOptio
         part_name(str(name)).part or is_label_name(name.stem) or not part_name(name.stem).words - {"x"}
         for name in names
     )
-    arrays = [] if is_unclear else [found.get("x", np.empty(0)) for found in read_npy_files(files)]
+    with converting(folder):
+        arrays = [] if is_unclear else [found.get("x", np.empty(0)) for found in read_npy_files(files)]
     arrays = [array[None] if is_single else array for array in arrays]
     if len(arrays) < 2 or len({array.shape[1:] for array in arrays}) > 1:
         raise TableError(

@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from fedbus.data.class_names import make_unique
 from fedbus.data.encodings import is_text, read_short_text
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.formats.arrays import array_format
+from fedbus.data.formats.arrays import array_format, converting
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.formats.table_files import MAX_BYTES, TABLE_ENDINGS, has_table, read_table
 from fedbus.data.formats.text_files import read_texts
@@ -161,7 +161,9 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
     lists = [path for path in (*files, *sorted(above)) if path not in used]
     tables = {}
     for part, found in sorted(chosen.items(), key=lambda item: item[0] != first):
-        if found and (table := _read_joined(folder, found, lists, options)):
+        with converting(folder, used):
+            table = _read_joined(folder, found, lists, options) if found else None
+        if table:
             tables[part] = table
         elif part == first:
             return {}

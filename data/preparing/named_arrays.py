@@ -20,6 +20,7 @@ from fedbus.data.errors import TableError
 from fedbus.data.formats.arrays import MAX_BYTES, Arrays, array_format, read_arrays
 from fedbus.data.formats.part_names import TEST, TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.unlearned import MASKS_REASON, OWN_CODE_HINT
 from fedbus.data.tables.label import LABEL_NAMES, usual_label
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import some_of
@@ -94,6 +95,9 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
             f"{table.source} needs an array of examples and one of labels, but has {_shapes_text(columns)}",
             hint="prepare the folder with both files, or save both in one: numpy.savez(FILE, x=..., y=...)",
         )
+    if needs_label and label is None and len(inputs) > 1 and all(columns[name].ndim > 2 for name in inputs):
+        problem = f"{table.source} has {_shapes_text(columns)} and no labels; if some are masks, {MASKS_REASON}"
+        raise TableError(problem, hint=f"add an array y with one label for each example; {OWN_CODE_HINT}")
     if label not in columns or not inputs:
         return table.with_columns(_filled(columns, options, max((len(columns[name]) for name in wanted), default=0)))
     main = max(inputs, key=lambda name: columns[name].size)
@@ -150,6 +154,8 @@ def _channels_last(array: NDArray[Any]) -> NDArray[Any]:
 
 def _one_label(source: str, name: str, labels: NDArray[Any], *, is_images: bool) -> NDArray[Any]:
     """Return labels [n] of an array [n], [n, 1], [1, n] or a one-hot one [n, classes]."""
+    if labels.dtype == object and any(isinstance(cell, list) for cell in labels):
+        raise TableError(f"{source}: {name} has several labels for an example", hint=f"keep one; {OWN_CODE_HINT}")
     if labels.ndim == 1 or (labels.ndim == 2 and 1 in labels.shape):
         return labels.reshape(-1)
     if labels.ndim == 2 and np.isin(labels, (0, 1)).all() and (labels.sum(axis=1) == 1).all():
@@ -157,9 +163,11 @@ def _one_label(source: str, name: str, labels: NDArray[Any], *, is_images: bool)
     example = "image" if is_images else "example"
     count = " x ".join(map(str, labels.shape[1:]))
     raise TableError(
-        f"{source}: {name} has {count} values for each {example}, but in fedbus an {example} has one label",
+        f"{source}: {name} has {count} values for each {example}, but in fedbus an {example} has one label"
+        + (f"; {MASKS_REASON}" if labels.ndim > 2 else ", not several labels"),
         hint=f"save the arrays again with one label for each {example}"
-        + (f", such as {name}[:, 0] for the first of the {count}" if labels.ndim == 2 else ""),
+        + (f", such as {name}[:, 0] for the first of the {count}" if labels.ndim == 2 else "")
+        + f"; {OWN_CODE_HINT}",
     )
 
 

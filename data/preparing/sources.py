@@ -35,6 +35,7 @@ from fedbus.data.preparing.table_images import image_sources, images_of, named_i
 from fedbus.data.preparing.table_rows import labels_of, users_of, vectors_like, vectors_of
 from fedbus.data.preparing.table_use import TableUse, find_use, likely_notation
 from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, split_windows, texts_of, without_labels
+from fedbus.data.preparing.unlearned import is_sound, sound_error
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.origin import Origin
@@ -42,7 +43,7 @@ from fedbus.data.tables.recoding import with_joined_label
 from fedbus.data.tables.schema import QuantityLabel, Scaling, SchemaFile, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import open_tokenizer
-from fedbus.data.wording import Note, count_of, some_of
+from fedbus.data.wording import OTHER_DATA, Note, count_of, some_of
 
 _SOURCES_TEXT = "a folder of images, a table (CSV, Excel, JSON, NPZ …), a text file, or a folder of tables or texts"
 _TABLE_OPTIONS = (
@@ -312,6 +313,8 @@ def _unsupported_error(source: Path) -> PreparationError:
         return PreparationError(f"{source} is not a regular file", hint=hint)
     if not (start := read_beginning(source)):
         return PreparationError(f"{source} is empty", hint=hint)
+    if is_sound(source.name) or is_sound(start):
+        return sound_error(source)
     with suppress(ImageFileError):
         open_upright(source)
         return PreparationError(f"{source} is a single image", hint="use the folder that contains the images")
@@ -319,7 +322,7 @@ def _unsupported_error(source: Path) -> PreparationError:
         return PreparationError(f"{source} is an archive", hint="unpack it, and prepare the file or folder in it")
     if b"\0" not in start:
         return PreparationError(f"{source} is not text in a known encoding", hint=ENCODING_HINT)
-    return PreparationError(f"{source} has an unsupported format", hint=hint)
+    return PreparationError(f"{source} has an unsupported format", hint=f"{hint}; or see {OTHER_DATA}")
 
 
 def _split(examples: Examples, splitter: Splitter) -> list[Examples]:

@@ -98,3 +98,13 @@ def test_a_question_names_the_argument() -> None:
 def test_prepare_has_every_option_for_reading_a_source() -> None:
     options = {"user_pattern" if field.name == "speaker" else field.name for field in fields(SourceOptions)}
     assert options <= set(inspect.signature(fedbus.prepare).parameters)
+
+
+def test_a_finding_is_logged_and_printed_with_arguments_that_settle_it(caplog: pytest.LogCaptureFixture) -> None:
+    draw = np.random.default_rng(0)
+    kinds = draw.choice(["normal", "scan", "flood"], 600)
+    flows = {"bytes": draw.normal(size=600), "it's kind": kinds, "label": kinds != "normal"}
+    printed = str(fedbus.prepare(flows))
+    (logged,) = caplog.messages
+    assert printed.endswith(f"warning   {logged}")
+    assert not fedbus.prepare(flows, **eval(f"dict({logged.partition('(in Python: ')[2]}")).summary.findings
