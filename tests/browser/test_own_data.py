@@ -33,13 +33,14 @@ async def system(tmp_path_factory: pytest.TempPathFactory, client_page: Path) ->
 
 
 def patients() -> str:
-    """Return a table in which several columns may be the label."""
+    """Return a table in which several columns may be the label, and the ward gives the outcome away."""
     draw = random.Random(0)
     lines = (
-        f"{draw.randrange(20, 90)},{draw.choice(('ill', 'well'))},{draw.choice(('yes', 'no'))},{draw.gauss(120, 9):.1f}"
+        f"{draw.randrange(20, 90)},{draw.choice(('ill,A', 'ill,B', 'well,C'))},"
+        f"{draw.choice(('yes', 'no'))},{draw.gauss(120, 9):.1f}"
         for _ in range(200)
     )
-    return "\n".join(("age,outcome,smoker,pressure", *lines))
+    return "\n".join(("age,outcome,ward,smoker,pressure", *lines))
 
 
 # The gateway builds a model several times, which takes minutes if other tests use all cores.
@@ -60,6 +61,14 @@ async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) 
         assert await problems_of(page) == []
         await label.select_option("outcome")
         await expect(page.locator("#labels")).to_contain_text("well")
+        warning = page.locator("#own-data .banner", has_text="--without ward")
+        await warning.get_by_role("button", name="Apply").click()
+        await expect(page.locator("#columns tr", has_text="ward")).to_contain_text("left out")
+        await expect(warning).to_have_count(0)
+        await page.get_by_role("button", name="Undo all choices").click()
+        await expect(label).to_have_attribute("aria-invalid", "true")
+        await label.select_option("outcome")
+        await expect(warning).to_be_visible()
         smoker = page.get_by_label("smoker")
         await smoker.uncheck()
         await expect(page.locator("#columns tr", has_text="smoker")).to_contain_text("left out")
@@ -76,6 +85,7 @@ async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) 
         await page.get_by_label("Name", exact=True).fill("patients")
         await page.get_by_role("button", name="Start the run").click()
         await expect(page.locator("h1")).to_have_text("patients")
+        await expect(page.locator(".banner", has_text="--without ward")).to_be_visible()
         (started,) = await system.events_until("patients", RunStarted)
         assert isinstance(started, RunStarted)
         dataset = RunDataset.model_validate_json(await system.bus.objects.get(started.dataset))

@@ -15,7 +15,8 @@ USEFUL_AUC = 0.7
 
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
     """Return the doubts about a run. Its newest model, which ``details`` describe, counts once the run has ended."""
-    return model_doubts(view.started, view.finished and view.newest_evaluation, details) if view.started else ()
+    last = view.newest_evaluation if view.finished else None
+    return model_doubts(view.started, last, details) if view.started else ()
 
 
 def model_doubts(

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_input import form_of
@@ -138,9 +139,12 @@ def _gap(column: Column) -> str:
     return f"{gap:.9g} in {column.name}" if gap is not None else f"nothing in {column.name}"
 
 
-def doubtful_findings(dataset: DatasetManifest) -> tuple[str, ...]:
-    """Return the findings that a run on this dataset repeats with its figures."""
-    lines = [f"{it}{' (in fedbus data prepare)' * ('--' in it.advice)}" for it in dataset.findings if it.doubtful]
+def doubtful_findings(config: RunConfig, users: DatasetManifest, held_out: DatasetManifest) -> tuple[str, ...]:
+    """Return the findings that a run repeats. Other held-out data and a labeller make some kinds void."""
+    void = ["copies", "persons", "time"] * (held_out.findings != users.findings)
+    void += ["labels"] * (config.labelling.provider != "truth")
+    found = [it for it in users.findings if it.doubtful and it.kind not in void]
+    lines = [f"{it}{' (in fedbus data prepare)' * bool(it.options)}" for it in found]
     return tuple(short(one_line(line), MAX_FINDING_LENGTH) for line in lines)
 
 

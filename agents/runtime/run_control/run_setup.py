@@ -25,7 +25,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema, doubtful_findings
+from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema
 from fedbus.agents.runtime.run_control.run_sources import (
     AnySources,
     DataForModel,
@@ -160,8 +160,8 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
             f"{sources.data.users} was standardised differently than the model's training data",
             hint="start a run without --from, which trains a new model",
         )
-    dataset, findings = await _put_dataset(bus, read, sources.data.partition), doubtful_findings(read.users.manifest)
-    return StoredSources(dataset, sources.artifacts, sources.base_model, sources.data.partition, findings=findings)
+    dataset = await _put_dataset(bus, read, sources.data.partition)
+    return StoredSources(dataset, sources.artifacts, sources.base_model, sources.data.partition, findings=read.findings)
 
 
 async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> StoredSources:
@@ -173,7 +173,7 @@ async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> 
         artifacts=await put_artifacts(bus, manifest, sources.artifacts),
         base_model=manifest.files[TRAINABLE].ref,
         partition=sources.partition,
-        findings=doubtful_findings(read.users.manifest),
+        findings=read.findings,
     )
 
 
@@ -246,7 +246,7 @@ async def _put_dataset(bus: EventBus, read: ReadSources, partition: str) -> Ref:
         partition=partition,
         scaling=users.manifest.scaling,
         table=users.manifest.table,
-        findings=doubtful_findings(users.manifest),
+        findings=read.findings,
     )
     return await put_document(bus.objects, dataset)
 

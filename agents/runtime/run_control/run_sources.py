@@ -24,6 +24,7 @@ from fedbus.agents.runtime.run_control.data_checks import (
     check_form,
     check_labelled,
     check_schema,
+    doubtful_findings,
 )
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
@@ -127,6 +128,7 @@ class ReadSources:
     held_out: Dataset
     owned: Sequence[Sequence[int]]
     at_sites: tuple[UserShard, ...] = ()
+    findings: tuple[str, ...] = ()
 
 
 def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None = None) -> ReadSources:
@@ -189,7 +191,8 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
     if config.labelling.provider == "truth":
         used = [index for indices in owned for index in indices]
         check_labelled(users, sources.users, used, "the labeller 'truth' needs")
-    return ReadSources(manifest, users, held_out, owned, at_sites)
+    findings = doubtful_findings(config, users.manifest, held_out.manifest)
+    return ReadSources(manifest, users, held_out, owned, at_sites, findings)
 
 
 def _at_sites(total: int, sources: RunSources, manifest: ArtifactManifest, local: Dataset) -> tuple[UserShard, ...]:

@@ -63,7 +63,7 @@ class TerminalListener(PreparationListener):
     def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
         """Print the datasets, and the command that takes the options which findings or notes on the split name."""
         notes = [note for note in data.notes if "--split" in note or "--user " in note]
-        findings = data.manifests[0].findings
+        findings = [it for it in data.manifests[0].findings if has_labels or it.kind != "labels"]
         if has_labels:
             print_prepared(data)
         else:
@@ -72,7 +72,7 @@ class TerminalListener(PreparationListener):
             for note in notes:
                 print_line(note)
             print_warnings(findings)
-        if (has_options := any("--" in finding.advice for finding in findings)) or notes:
+        if (has_options := any(finding.options for finding in findings)) or notes:
             self.note(f"To {'settle a warning' if has_options else 'change what is held out'}, {_BY_HAND_ADVICE}")
             self.note(f"  {_command_by_hand(preparation)}")
 

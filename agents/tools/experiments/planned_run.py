@@ -147,7 +147,10 @@ def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
 
 def findings_of(runs: Sequence[PlannedRun]) -> list[str]:
     """Return each doubtful finding of the runs' data once, with the runs' labels unless all have it."""
-    found = {run.label: doubtful_findings(manifest_in(run.sources.users)) for run in runs}
+    found = {
+        run.label: doubtful_findings(run.config, manifest_in(run.sources.users), manifest_in(run.sources.evaluated_on))
+        for run in runs
+    }
     return [it.text for it in _merged({label: [Notice(line, True) for line in found[label]] for label in found})]
 
 

@@ -111,7 +111,7 @@ class PreparationListener:
         """Take the result of that conversion. Without ``has_labels``, a labeller replaces the labels of the files."""
         for line in data.notes if has_labels else ():
             self.note(line)
-        for finding in data.manifests[0].findings:
+        for finding in (it for it in data.manifests[0].findings if has_labels or it.kind != "labels"):
             self.warn(f"warning: {finding}{' (fedbus.prepare takes such options)' * bool(finding.options)}")
 
     def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:

@@ -11,9 +11,11 @@ from typer.testing import CliRunner
 import fedbus
 from fedbus.agents.core.learning.scores import ClassScores, EvaluationDetails
 from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.views.doubts import model_doubts
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.agents.runtime.run_control.data_checks import doubtful_findings
 from fedbus.agents.tools.analysis.model_export import check_model_outputs
 from fedbus.agents.tools.cli.main import app
 from fedbus.data.dataset import load_dataset, write_dataset
@@ -74,6 +76,16 @@ def test_a_program_gets_the_doubts(data: Path, caplog: pytest.LogCaptureFixture)
 
 def test_a_comparison_names_each_finding_once(data: Path, tmp_path: Path) -> None:
     assert typed("compare", "fedavg", "fedavgm", "--seeds", 2, "--data", data, *SMALL, "-o", tmp_path).count(LEAK) == 1
+
+
+def test_other_held_out_data_and_a_labeller_settle_their_findings(plain: RunView) -> None:
+    assert plain.started is not None
+    config, other = plain.started.config, load_dataset(DEFAULT_USERS_DATA).manifest
+    found = tuple(Finding(kind=kind, evidence=kind, advice="look") for kind in ("labels", "time"))
+    users = other.model_copy(update={"findings": found})
+    assert doubtful_findings(config, users, other) == ("labels; look",)
+    labelled = config.model_copy(update={"labelling": LabellingSpec(provider="recorded")})
+    assert doubtful_findings(labelled, users, users) == ("time; look",)
 
 
 def test_a_run_without_findings_stores_nothing_about_them(plain: RunView) -> None:

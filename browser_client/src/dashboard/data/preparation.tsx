@@ -26,9 +26,14 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
   const isBusy = state.phase === 'waiting' || state.phase === 'preparing';
   const { problem, options } = state;
   const isUnfinished = state.phase === 'uploading' && !(upload.isSending && upload.id === state.id);
+  const undo = Object.keys(options).length > 0 && (
+    <button type="button" class="quiet" onClick={() => prepare({})}>
+      Undo all choices
+    </button>
+  );
   return (
     <>
-      <Card title="Your data" id="own-data">
+      <Card title="Your data" id="own-data" aside={undo}>
         {isUnfinished && <Problem>The upload was interrupted. Choose the same files again.</Problem>}
         <div role="status">{isBusy && <Progress state={state} />}</div>
         {problem !== null && problem.option === '' && !state.is_prepared && (
@@ -44,7 +49,7 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
         )}
         {summary?.findings.map(({ evidence, advice, options: words }) => (
           <Warning key={evidence} text={`${evidence}; ${advice}`}>
-            {words.length > 0 && (
+            {words.length > 0 && !words.includes('--held-out') && (
               <button type="button" onClick={() => prepare(withArguments(options, words))}>
                 Apply
               </button>
@@ -53,11 +58,6 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
         ))}
         {summary !== null && <Figures summary={summary} />}
         <DataOptions summary={summary} problem={problem} options={options} onChange={prepare} />
-        {Object.keys(options).length > 0 && (
-          <button type="button" onClick={() => prepare({})}>
-            Undo all choices
-          </button>
-        )}
         {summary !== null && <Notes summary={summary} />}
       </Card>
       {summary !== null && (
