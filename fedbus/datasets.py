@@ -198,7 +198,7 @@ def _in_python(finding: Finding) -> str:
     options = {option.flag: option for option in options_of(Preparation).values()}
     words = iter(finding.options)
     for option in (options[flag] for flag in words):
-        value = True if option.value_type is bool else next(words)
+        value: Any = True if option.value_type is bool else next(words)
         value = float(value) if option.name == "held_out" else value
         arguments[option.name] = [*arguments.get(option.name, ()), value] if option.is_repeated else value
     call = ", ".join(f"{name}={value!r}" for name, value in arguments.items())

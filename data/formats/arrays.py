@@ -476,9 +476,9 @@ def _conversion_hint(
     out = f"{folder.resolve().name}-converted" if folder else f"{path.name.partition('.')[0]}-converted{ending}"
     file, target = ("file", "out") if folder else (text(path), text(out))
     pair = 'zip("xy", [content] if hasattr(content, "shape") else content)'
-    arrays = f'(content.items() if hasattr(content, "items") else {pair})'
+    arrays = f'(content.items() if hasattr(content, "items") else {pair}) if np.ndim(a) for b in [np.asarray(a)]'
     plain = 'a.toarray() if hasattr(a, "toarray") else b.tolist() if b.dtype == object else b'
-    save = f"np.savez({target}, **{{str(name): np.array({plain}) for name, a in {arrays} if np.ndim(a) for b in [np.asarray(a)]}})"
+    save = f"np.savez({target}, **{{str(name): np.array({plain}) for name, a in {arrays}}})"
     match format_:
         case "NPZ":
             # An array without axes can hold a dictionary of arrays, as in the files of PFLlib.

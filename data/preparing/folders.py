@@ -33,10 +33,9 @@ from fedbus.data.preparing.named_arrays import is_batch, is_label_name, read_cif
 from fedbus.data.preparing.options import TEXT_OPTIONS, SourceOptions
 from fedbus.data.preparing.parts import Part
 from fedbus.data.preparing.table_images import file_column, table_of
-from fedbus.data.preparing.table_use import possible_labels
+from fedbus.data.preparing.table_use import find_use, possible_labels
 from fedbus.data.preparing.unlearned import OWN_CODE_HINT, is_sound, sound_error
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, printable, some_of
@@ -237,7 +236,8 @@ def _command(labels: Path, out: Path | None) -> str:
     """Return the command that prepares images with the labels of a table that names them."""
     table = read_table(labels)
     columns = [name for name in table.columns if name != file_column(table, labels.parent)]
-    label = usual_label(columns) or next(iter(possible_labels(Contents(table, Notation()), columns)), None)
+    label = find_use(table, SourceOptions(), labels.parent, note=lambda sentence: None).label
+    label = label or next(iter(possible_labels(Contents(table, Notation()), columns)), None)
     options = {"-o": out, "--label": label}
     given = [part for option, value in options.items() if value is not None for part in (option, str(value))]
     return join(["fedbus", "data", "prepare", str(labels), *given])

@@ -115,7 +115,9 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
     if others := [name for name in unnamed if len(columns[name]) != rows or name in foreign]:
         notes.append(f"left out, because they do not belong to the rows of {label}: {some_of(others)}")
     if further := [name for name in unnamed if is_images and name in labels and name not in others]:
-        notes.append(f"the images have further labels, which are left out; to use them instead: --label {further[0]}")
+        notes.append(
+            f"the images have further labels, which are left out; to use them instead: --label {quote(further[0])}"
+        )
     kept = _filled({name: columns[name] for name in columns if name not in (*others, *further)}, options, rows)
     if unequal := [name for name, array in kept.items() if len(array) != rows]:
         raise _lengths_error(table.source, unequal[0], len(kept[unequal[0]]), label, rows)
@@ -154,8 +156,9 @@ def _channels_last(array: NDArray[Any]) -> NDArray[Any]:
 
 def _one_label(source: str, name: str, labels: NDArray[Any], *, is_images: bool) -> NDArray[Any]:
     """Return labels [n] of an array [n], [n, 1], [1, n] or a one-hot one [n, classes]."""
-    if labels.dtype == object and any(isinstance(cell, list) for cell in labels):
-        raise TableError(f"{source}: {name} has several labels for an example", hint=f"keep one; {OWN_CODE_HINT}")
+    if labels.dtype == object and any(isinstance(cell, list | dict) for cell in labels):
+        problem = f"{source}: {name} has several labels, boxes or masks, but in fedbus an example has one label"
+        raise TableError(problem, hint=OWN_CODE_HINT)
     if labels.ndim == 1 or (labels.ndim == 2 and 1 in labels.shape):
         return labels.reshape(-1)
     if labels.ndim == 2 and np.isin(labels, (0, 1)).all() and (labels.sum(axis=1) == 1).all():

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from shlex import quote
 
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.table_images import file_column
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.table import Table
@@ -37,12 +39,13 @@ def check_columns(table: Table, options: SourceOptions, note: Note) -> None:
     images = [name for name, cell in first.items() if isinstance(cell, dict) and "bytes" in cell]
     for name, cell in first.items():
         place = f"the column {name} of {table.source}"
-        if is_sound(cell) and not options.column and all(map(is_sound, filter(None, table.columns[name]))):
+        if is_sound(cell) and all(map(is_sound, filter(None, table.columns[name]))):
             error = sound_error(
                 place, "" if name in images else f"; --without {quote(name)} learns from the other columns"
             )
-            # Fractions may have been measured in the recordings. Other columns only describe them.
-            if name in images or not any(found.has_fractions for found in Contents(table, Notation()).values()):
+            # Images and fractions may have been computed from the recordings. Other columns only describe them.
+            is_useful = options.column or images or file_column(table, Path(table.source).parent)
+            if name in images or not (is_useful or any(c.has_fractions for c in Contents(table, Notation()).values())):
                 raise error
             note(f"{error.message}; {error.hint}")
         elif name in images[1:] and name == (options.label or table.label):

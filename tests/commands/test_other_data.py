@@ -78,8 +78,11 @@ def run(program: str) -> dict[str, Any]:
     return names
 
 
-def test_arrays_train() -> None:
+def test_every_section_is_run() -> None:
     assert {*CODE} == {*FORMS, "Arrays", "A Hugging Face dataset", "Your own code"}
+
+
+def test_arrays_train() -> None:
     assert run(*CODE["Arrays"])["run"].report().final.accuracy > 0.8
 
 
@@ -97,13 +100,13 @@ def test_the_result_of_a_recipe_trains(section: str) -> None:
 
 
 def test_datasets_of_hugging_face_are_prepared(tmp_path: Path) -> None:
-    # pyarrow changes how pandas stores texts, so other tests must not see it.
+    # pyarrow changes how pandas stores texts, so other tests must not see it. dill needs this name of the folder.
     packages = ["datasets==5.2.0", "dill==0.4.1", "multiprocess==0.70.19", "pyarrow==27.0.0"]
     variables = {name: value for name, value in os.environ.items() if name != "SSL_CERT_FILE"}
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps", "--target", "packages"]
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps", "--target", "site-packages"]
     subprocess.run([*pip, *packages], check=True, env=variables)
     variables |= {"HF_HOME": str(tmp_path / "cache"), "HF_HUB_OFFLINE": "1", "USE_TORCH": "0"}
-    variables["PYTHONPATH"] = os.pathsep.join([str(ROOT), "packages"])
+    variables["PYTHONPATH"] = os.pathsep.join([str(ROOT), "site-packages"])
     subprocess.run([sys.executable, "-c", CODE["A Hugging Face dataset"][0] + HUGGING_FACE], check=True, env=variables)
 
 

@@ -93,3 +93,25 @@ def test_unknown_formats_lead_to_the_manual() -> None:
         new(f"scans/{at % 2}/{at}.dcm").write_bytes(bytes(128) + b"DICM")
     hint("scans", "readable image")
     hint("scans/0/0.dcm", "unsupported format")
+
+
+def test_the_command_for_a_table_of_images_makes_one_class_of_its_columns() -> None:
+    classes = pandas.get_dummies(["MEL", "NV", "BCC"] * 10, dtype=float)
+    classes.assign(image=[f"{at}.png" for at in range(30)]).to_csv(new("skin/truth.csv"), index=False)
+    for at in range(30):
+        save(picture(at), Path(f"skin/{at}.png"))
+    (note,) = (note for note in fedbus.prepare("skin").summary.notes if "fedbus data prepare" in note)
+    table, *_, label = shlex.split(note.partition("fedbus data prepare")[2])
+    assert {found.name for found in fedbus.prepare(table, label=label).summary.classes} == {*classes}
+
+
+def test_the_options_in_advice_on_arrays_work() -> None:
+    pixels = np.random.default_rng(0).integers(0, 256, (10, 8, 8), dtype=np.uint8)
+    np.savez("a.npz", x=pixels, y=Y, **{"fine labels": np.arange(10) % 3})
+    (note,) = (note for note in fedbus.prepare("a.npz").summary.notes if "further labels" in note)
+    (label,) = shlex.split(note.partition("--label")[2])
+    assert len(fedbus.prepare("a.npz", label=label).summary.classes) == 3
+    np.savez("b.npz", x=X, y=Y, unused=np.ones((99, 4)))
+    with pytest.raises(fedbus.FedbusError) as caught:
+        fedbus.prepare("b.npz")
+    assert fedbus.prepare("b.npz", without=caught.value.hint.partition("--without ")[2]).summary.examples == 8

@@ -90,6 +90,7 @@ def test_short_strings_with_labels_are_texts() -> None:
         ([(X[0], 0), (X[1, :2], 1)], "differ in shape"),
         ((PIXELS, PIXELS[..., 0] > 9), "segmentation"),
         ({"scans": PIXELS, "outlines": PIXELS[..., 0] > 9}, "segmentation"),
+        ([(PLANES[0], {"boxes": X})], "boxes"),
         ((X, X > 0.5), "several labels"),
         ((X, [[0], [0, 1]] * 20), "several labels"),
     ],
