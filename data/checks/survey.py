@@ -20,6 +20,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.tables.content import Content, may_be_time, series_of
+from fedbus.data.tables.table import Cells
 from fedbus.data.wording import one_line
 
 Numbers, Indices = NDArray[np.float64], NDArray[np.int64]
@@ -225,6 +226,8 @@ class Survey:
             reasons |= {column.name: column.reason for column in self.schema.left_out if column.name in reasons}
             reasons |= {column.name: "" for column in self.schema.columns}
         others = [name for name, why in reasons.items() if why and table.columns[name].shape == (len(table),)]
+        # Ids that never recur show nothing, and reading them takes long.
+        others = [name for name in others if not (words_of(name).endswith("id") and _is_unique(table.cells(name)))]
         chosen = [*self._chosen_inputs(), *((name, None) for name in others[:_SKETCH])]
         return [
             Column(self, name if at is None else f"{name}[{at}]", origin.contents[name], values, reasons[name])
@@ -254,20 +257,26 @@ class Survey:
 
     def _values(self, name: str, at: int | None) -> Numbers:
         """Return the values of a column in all parts, or none if a part lacks it."""
-        found, words, contents = [], dict[Any, int](), None
+        words: Sequence[Any] = ()
+        found, contents = [], None
         for origin in (part.origin for part in self.parts):
             if origin is None or name not in origin.contents.table.columns:
                 return np.empty(0)
             if origin.contents is not contents:
                 contents = origin.contents
                 if contents[name].kind == "words" and (cells := contents[name].cells):
-                    numbers = cells.spread(np.array([words.setdefault(it, len(words)) for it in cells.values], float))
+                    ids = numbered([*words, *cells.values])[0][len(words) :] if words else np.arange(len(cells.values))
+                    numbers, words = cells.spread(ids.astype(float)), cells.values
                 else:
                     numbers = contents[name].numbers.reshape(contents[name].rows, -1)[:, at or 0]
             found.append(numbers[origin.rows])
         values = np.concatenate(found, dtype=float)
         values[np.isnan(values)] = np.inf
         return values
+
+
+def _is_unique(cells: object) -> bool:
+    return isinstance(cells, Cells) and len(cells.values) == cells.filled
 
 
 def sketch_of(examples: NDArray[Any]) -> NDArray[Any]:

@@ -69,8 +69,11 @@ class ImageSource:
     origin: Origin | None = field(default=None, compare=False, repr=False)
 
 
-def origin_of(sources: Sequence[ImageSource]) -> Origin | None:
-    """Return the rows of images, if a table has named them."""
+def origin_of(sources: Sequence[ImageSource], written: DatasetManifest | None = None) -> Origin | None:
+    """Return the rows of images, or of those among them that were written, if a table has named them."""
+    if written is not None:
+        by_name = {source.name: source for source in sources}
+        sources = [by_name[entry.source] for entry in written.images]
     return sources[0].origin.at([source.row for source in sources]) if sources and sources[0].origin else None
 
 

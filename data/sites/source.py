@@ -12,9 +12,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.bus.process.files import temporary_folder
-from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, load_dataset
+from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, load_dataset, read_manifest
 from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.examples import Examples
+from fedbus.data.findings import Finding
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.writing import ImageSource
@@ -31,10 +32,12 @@ SitePart = Table | list[ImageSource] | Examples | Texts
 
 
 class SiteSource(NamedTuple):
-    """A site's data, and its separate data for evaluation if it has any."""
+    """A site's data, and its separate data for evaluation if it has any. Prepared data bring their findings."""
 
     data: SitePart
     held_out: SitePart | None = None
+
+    findings: tuple[Finding, ...] = ()
 
     def rows(self) -> list[NDArray[np.int64]]:
         """Return the shuffled indices in `data` for training and for evaluation. They depend only on its length."""
@@ -73,7 +76,9 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
             # A misspelt name must not leave its column in the summary.
             for name in without:
                 parts[0].column(name, "--without")
-        yield SiteSource(*(_site_part(part, without, note) for part in parts))
+        findings = read_manifest(data / MANIFEST_NAME).findings if (data / MANIFEST_NAME).is_file() else ()
+        first, *others = (_site_part(part, without, note) for part in parts)
+        yield SiteSource(first, others[0] if others else None, findings)
 
 
 def _prepared(folder: Path) -> Examples:

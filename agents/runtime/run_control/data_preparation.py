@@ -277,8 +277,7 @@ def _write_images(
         target = replace(target, grey_range=manifest.grey_range)
         manifests.append(manifest)
         notes += _image_notes(manifest.grey_range, unclear)
-        by_name = {source.name: source for source in sources}
-        origin = origin_of([by_name[entry.source] for entry in manifest.images])
+        origin = origin_of(sources, manifest)
         small.append(Examples(Dataset(folder, manifest).thumbnails(_CHECKED_SIDE), manifest.images, origin=origin))
     if findings := check_examples(small, request, are_files=True):
         manifests = [manifest.model_copy(update={"findings": findings}) for manifest in manifests]

@@ -27,6 +27,8 @@ def export_models(events: EventLog, run: SiteRun, learner: Learner) -> dict[int,
     """
     started, manifest, folder = run.started, run.manifest, run.folder.parent
     own = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
+    findings = run.own_findings.read_text("utf-8").splitlines() if run.own_findings.exists() else []
+    doubts = [f"At this site, {line}." for line in findings]
     roles = whole_model_roles(manifest) if isinstance(manifest, ArtifactManifest) else ()
     shared = (started.artifacts, started.dataset, *(manifest.files[role].ref for role in roles))
     found = asyncio.run(find_models(MemoryBus(events, MemoryObjects()), started))
@@ -38,7 +40,7 @@ def export_models(events: EventLog, run: SiteRun, learner: Learner) -> dict[int,
         contents = {ref.sha256: run.file_of(ref).read_bytes() for ref in (*shared, found.models[number])}
         async with fetched_model(MemoryBus(events, MemoryObjects(contents)), started, number) as model:
             local = replace(model, table=own.table, scaling=own.scaling) if own else model
-            write_model(local, out, possible_formats(model)[0])
+            write_model(replace(local, doubts=(*local.doubts, *doubts)), out, possible_formats(model)[0])
             return model.trained
 
     for number, out in outs.items():

@@ -85,6 +85,11 @@ class SiteRun:
         """The file with the run's schema in the notation of the site's table, once fedbus has read that table."""
         return self.folder / "own-schema.json"
 
+    @property
+    def own_findings(self) -> Path:
+        """The file with a line for each finding that makes the site's scores doubtful. It never leaves the site."""
+        return self.folder / "own-findings.txt"
+
 
 @dataclass(frozen=True)
 class LocalTask:

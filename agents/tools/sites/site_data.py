@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -23,20 +24,23 @@ from fedbus.artifacts.model_input import form_of, input_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.data import errors
+from fedbus.data.checks.check import check_examples
 from fedbus.data.class_names import as_classes
 from fedbus.data.dataset import Dataset
 from fedbus.data.examples import Examples, standardise
+from fedbus.data.findings import Finding
 from fedbus.data.formats.text_files import join_texts
 from fedbus.data.image_format import Resizing
-from fedbus.data.images.writing import ImageSource, Target, prepare
+from fedbus.data.images.writing import ImageSource, Target, origin_of, prepare
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import labels_of, vectors_like
 from fedbus.data.preparing.text_examples import texts_of, texts_to_classify, windows
 from fedbus.data.sites.merging import has_other_scale, merge
 from fedbus.data.sites.source import SitePart, SiteSource, open_source
 from fedbus.data.sites.summary import Summary, summarise
-from fedbus.data.tables.content import READABLE_SHARE, read_as
+from fedbus.data.tables.content import READABLE_SHARE, Contents, read_as
 from fedbus.data.tables.notation import Notation, find_notation, units_in
+from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, QuantityLabel, TableSchema, schema_file
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Cells, Table
@@ -93,8 +97,27 @@ def read_examples(setup: SiteSetup, run: SiteRun) -> tuple[DecodedDataset, Decod
     """Return all labelled examples for training, and the held-out ones. Raise SiteProblemError if they do not fit."""
     with _opened(setup) as (source, note):
         encoder = _Encoder(setup, run, source, note)
-        training, held_out = map(encoder.dataset, source.parts())
+        parts = [encoder.examples(part) for part in source.parts()]
+        training, held_out = map(encoder.dataset, parts)
+        findings = source.findings
+        if not isinstance(source.data, Examples):
+            are_files, has_schema = isinstance(source.data, list), run.dataset.table is not None
+            found = check_examples(parts, SourceOptions(gaps="fill"), are_files=are_files, has_schema=has_schema)
+            findings = tuple(_for_site(finding, setup, has_schema=has_schema) for finding in found)
+    for finding in findings:
+        log.warning("%s", finding)
+    write_atomically(run.own_findings, "".join(f"{it.evidence}\n" for it in findings if it.doubtful).encode())
     return training, held_out
+
+
+def _for_site(finding: Finding, setup: SiteSetup, *, has_schema: bool) -> Finding:
+    """Tell how a site passes options that `fedbus site join` does not have."""
+    if not _OTHER_OPTION.search(finding.advice):
+        return finding
+    held_out = () if "--held-out" in finding.options else ("--held-out", str(setup.held_out or 0.2))
+    like = ("--like", "schema.json") if has_schema else ("--artifacts", "MODEL")
+    command = shlex.join(["fedbus", "data", "prepare", str(setup.data), *like, *held_out, "-o", "prepared"])
+    return finding.model_copy(update={"advice": f"{finding.advice} in `{command}`, and join with --data prepared"})
 
 
 @contextmanager
@@ -143,10 +166,9 @@ class _Encoder:
         data = source.data
         self._notation = find_notation(data, data.columns) if isinstance(data, Table) else Notation()
 
-    def dataset(self, part: SitePart) -> DecodedDataset:
+    def dataset(self, examples: Examples) -> DecodedDataset:
         """Return the labelled examples of a part."""
-        self._run.check()
-        examples, described = self._examples(part), self._run.dataset
+        described = self._run.dataset
         if self._graph and examples.form != (form := form_of(self._graph.model)):
             raise errors.PreparationError(
                 f"{self._setup.data} has {examples.form}, but the model takes {form}", hint=_SCHEMA_HINT
@@ -159,7 +181,9 @@ class _Encoder:
         indices = self._indices([*labels.values()], described.classes or examples.classes or ())
         return DecodedDataset(examples.values[[*labels]], np.array(indices, np.int64))
 
-    def _examples(self, part: SitePart) -> Examples:
+    def examples(self, part: SitePart) -> Examples:
+        """Return all examples of a part."""
+        self._run.check()
         described, graph = self._run.dataset, self._graph
         table, schema = described.table, described.examples
         if isinstance(part, Examples):
@@ -186,7 +210,8 @@ class _Encoder:
             if isinstance(part, Table):
                 part = self._with(part, [schema.text, schema.label])
                 labels = labels_of(part, schema.label, SourceOptions(), classes=schema.classes, note=self._note)
-                texts = texts_of(part, schema.text, labels, [None] * len(part), note=self._note)
+                origin = Origin(Contents(part, self._notation), np.arange(len(part)), schema.label, schema.text)
+                texts = texts_of(part, schema.text, labels, [None] * len(part), origin=origin, note=self._note)
                 return texts_to_classify(texts, tokenizer, tokens=tokens)
         message = f"the run has no schema for data like {self._setup.data}"
         raise errors.PreparationError(
@@ -250,7 +275,7 @@ class _Encoder:
             self._target = replace(target, grey_range=written.grey_range)
             for first in written.skipped[:1]:
                 self._note(f"skipped {count_of(len(written.skipped), 'file')}, such as {first.source}: {first.reason}")
-            return Examples(Dataset(Path(folder), written).examples, written.images)
+            return Examples(Dataset(Path(folder), written).examples, written.images, origin=origin_of(images, written))
 
     def _indices(self, labels: Sequence[str], classes: Sequence[str]) -> list[int]:
         indices, labels = {name: index for index, name in enumerate(classes)}, as_classes(labels, classes)

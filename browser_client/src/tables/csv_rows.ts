@@ -94,7 +94,7 @@ function quoted(cell: string): string {
 
 /** Return a cell in the notation of this page, or an empty text if it is missing or not of the column's type. */
 function plainCell(column: Column, cell: string, notation: Notation): string {
-  if (isGap(column, cell)) return '';
+  if (isGap(column, cell, notation)) return '';
   if (column.type === 'category') return column.categories[categoryOf(column.categories, cell)] ?? cell;
   const [value] = encodeCell(column, cell, notation) as readonly [number];
   if (Number.isNaN(value)) return '';

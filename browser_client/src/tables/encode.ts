@@ -27,7 +27,8 @@ export const plain = (text: string): string =>
     .trim();
 
 /** Return whether a cell is empty or has a mark for a missing value. */
-export function isGap(column: Column, cell: string): boolean {
+export function isGap(column: Column, cell: string, notation: Notation = PLAIN): boolean {
+  if (column.type === 'number' && column.gap_codes?.includes(valueOf(column, plain(cell), notation) ?? NaN)) return true;
   const word = plain(cell).toLowerCase();
   return GAPS.includes(word) || (column.type !== 'category' && NO_VALUE.includes(word));
 }
@@ -42,8 +43,7 @@ export function encodeCell(column: Column, cell: string, notation: Notation = PL
     const category = isGap(column, cell) ? null : categoryOf(column.categories, text);
     return Array.from({ length: widthOf(column) }, (_, at) => (at === category ? 1 : 0));
   }
-  const value = isGap(column, cell) ? NaN : (valueOf(column, text, notation) ?? NaN);
-  return [column.type === 'number' && column.gap_codes?.includes(value) ? NaN : value];
+  return [isGap(column, cell, notation) ? NaN : (valueOf(column, text, notation) ?? NaN)];
 }
 
 /** Return a word in lower case, without a full stop at its end. */

@@ -191,7 +191,7 @@ def test_a_separate_source_with_the_same_users_is_reported(tmp_path):
 
 def test_a_column_of_persons_is_pointed_out(tmp_path):
     source, _ = rows(tmp_path)
-    assert "to hold out whole persons, add --user patient" in repr(fedbus.prepare(source, tmp_path / "o", label="ill"))
+    assert ("--user", "patient") in [it.options for it in fedbus.prepare(source, label="ill").summary.findings]
 
 
 @pytest.mark.parametrize("share", [0.2, 0.8])

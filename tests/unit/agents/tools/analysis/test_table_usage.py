@@ -31,7 +31,7 @@ from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSc
 
 CLASSES = ("no", "yes")
 GERMAN = (
-    ["1.234,5", "987,25", "2.345", "310", "?"],
+    ["1.234,5", "987,25", "2.345", "310", "?", "-99999"],
     ["Koch", "Ärztin", "Lehrer", ""],
     ["01.02.2015", "28.11.2023", "7.8.2019"],
     ["ja", "nein"],
@@ -53,7 +53,9 @@ def table(columns: tuple[list[str], ...], separator: str) -> str:
 
 def prepare_table(content: str, folder: Path) -> PreparedData:
     (folder / "people.csv").write_text(content)
-    return prepare_data(Preparation(folder / "people.csv", folder / "data", label="ill", gaps="fill", held_out=0.2))
+    return prepare_data(
+        Preparation(folder / "people.csv", folder / "data", label="ill", gaps="fill", gap_code=["-99999"], held_out=0.2)
+    )
 
 
 def predictions(prepared: PreparedData, weights: np.ndarray) -> list[str]:

@@ -21,6 +21,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.tools.cli.artifacts import app as artifacts_app
+from fedbus.agents.tools.cli.data import app as data_app
 from fedbus.agents.tools.sites.graph_learner import GraphLearner
 from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.site_data import merged_schema, read_examples, summary_of
@@ -92,6 +93,19 @@ def learner_of(
 def loss_ratio(learner: GraphLearner, base: np.ndarray, task: LocalTask) -> float:
     before, after = (learner.evaluate(it, task).parts[0] for it in (base, base + learner.train(base, task).delta))
     return after.means["loss"] / before.means["loss"]
+
+
+def test_a_site_checks_its_own_rows_and_can_follow_the_advice(caplog: pytest.LogCaptureFixture) -> None:
+    lyon = site("lyon", patients().assign(patient=np.arange(200) // 4))
+    agree(lyon, site("oslo", patients(1)))
+    read_examples(lyon, run := code_run())
+    leak, persons = (record.message for record in caplog.records if record.levelno == logging.WARNING)
+    assert re.match(r"age alone explains .* schema\.json", leak)
+    assert "share their patient" in run.own_findings.read_text()
+    options, command = re.search(r"with (--.*) in `fedbus data (.*)`", persons).groups()
+    assert CliRunner().invoke(data_app, f"{command} {options}").exit_code == 0
+    read_examples(SiteSetup(Path("prepared")), run)
+    assert re.fullmatch(r"age alone explains \d+% of ill\n", run.own_findings.read_text())
 
 
 def test_merged_means_and_deviations_are_those_of_the_joined_training_rows() -> None:
