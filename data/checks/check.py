@@ -33,7 +33,7 @@ def check_examples(
     if survey.held[survey.sample].any() and not masks:
         close += find_copies(survey)
         close += find_edited_copies(survey) if are_files and not close else ()
-        close += () if close else find_persons(survey, persons)
+        close += find_persons(survey, None if close else persons)
         close += find_neighbours(survey, persons)
     named = [name for it in (*labels, *close) for option in it.options for name in option.split("+")]
     leaks = find_leaks(

@@ -76,6 +76,11 @@ def _of_most(distances: Numbers) -> float:
 
 def find_persons(survey: Survey, column: Column | None) -> Iterator[Finding]:
     """Find persons with examples in both parts, unless the options have chosen that."""
+    if survey.merging:
+        trained, evaluated = ({entry.user for entry in part.entries} - {None} for part in survey.parts)
+        if len(trained) >= MIN_USERS and 4 * (common := len(trained & evaluated)) > len(evaluated):
+            evidence = f"{common:,} of {len(evaluated):,} held-out users have training examples too"
+            yield finding("users", evidence, "if the model is for new users, hold out whole ones with", *survey.merging)
     if column is None or survey.options.split == "within-users" or survey.options.latest:
         return
     held = column.values[survey.held]
@@ -86,7 +91,7 @@ def find_persons(survey: Survey, column: Column | None) -> Iterator[Finding]:
             f"{share:.0%} of the held-out examples share their {column.name} with a training example"
             + (f", and it explains {same:.0%} of {survey.label}" if same >= 0.2 else ""),
             "if the model is for new persons or things, hold out whole ones with",
-            *("--user", column.name, *_divided_anew(survey)),
+            *("--user", column.name, *survey.merging),
         )
 
 
@@ -115,7 +120,7 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
                     f"held-out examples lie between training examples in {time.name}, and the next one explains "
                     f"{explained:.0%} of {survey.label}, which no forecast can use",
                     "hold out the latest with",
-                    *("--latest", time.name, *_divided_anew(survey)),
+                    *("--latest", time.name, *survey.merging),
                 )
                 return
     pairs = _across(survey, rows)
@@ -128,7 +133,7 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
                 f"held-out examples differ {1 - distance:.0%} less from the next one in the source than from others "
                 "with their label, as in a recording or a series",
                 "hold out the last ones with",
-                *("--latest", ROW, *_divided_anew(survey)),
+                *("--latest", ROW, *survey.merging),
             )
 
 
@@ -139,7 +144,7 @@ def _orders_examples(column: Column, rows: Indices) -> bool:
     values = column.values[rows]
     rising, falling = np.count_nonzero(values[1:] > values[:-1]), np.count_nonzero(values[1:] < values[:-1])
     is_cycle = column.tally[0][-1] in (11, 12, 23, 24, 31, 52, 53, 59, 365, 366)
-    return min(rising, falling) <= (0 if is_cycle else 0.12 * max(rising, falling))
+    return bool(min(rising, falling) <= (0 if is_cycle else 0.12 * max(rising, falling)))
 
 
 def _across(survey: Survey, order: Indices) -> Indices:
@@ -177,9 +182,3 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
             "keep each example once with",
             "--distinct",
         )
-
-
-def _divided_anew(survey: Survey) -> tuple[str, ...]:
-    """Return the option that merges the source's own parts, if it has any."""
-    first, last = survey.parts[0].origin, survey.parts[-1].origin
-    return ("--held-out", "0.2") if first and last and first.contents is not last.contents else ()

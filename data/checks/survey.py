@@ -18,12 +18,13 @@ from numpy.typing import NDArray
 
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
 from fedbus.data.tables.content import Content, may_be_time, series_of
 from fedbus.data.tables.table import Cells
 from fedbus.data.wording import one_line
 
-Numbers, Indices = NDArray[np.float64], NDArray[np.int64]
+Numbers = NDArray[np.float64]
+Indices = NDArray[np.int64]
 SAMPLE = 2_000
 """Examples that a check looks at, or one in 25 if that is more. The split is always judged with all of them."""
 MIN_PAIRS = 15
@@ -134,12 +135,15 @@ class Survey:
 
     Attributes:
         held: whether each example is held out.
+        merging: the option that divides the examples anew, if the parts come from separate sources.
         labels: the quantity of each example, or the index of its class in `classes`.
         sample: indices of random examples, in random order.
         label: name of the label for messages.
     """
 
     def __init__(self, parts: Sequence[Examples], options: SourceOptions) -> None:
+        is_fraction = isinstance(options, Preparation) and isinstance(options.held_out, float)
+        self.merging = () if is_fraction else ("--held-out", str(HELD_OUT_SHARE))
         self.parts, self.options, self.origin, self.schema = parts, options, parts[0].origin, parts[0].table
         self.entries = [entry for part in parts for entry in part.entries]
         self.held = np.arange(len(self.entries)) >= len(parts[0])

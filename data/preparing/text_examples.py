@@ -36,7 +36,7 @@ class LabelledTexts:
     users: Sequence[str | None]
     rows: Sequence[str]
     classes: tuple[str, ...] | None = None
-    origin: Origin | None = field(default=None, compare=False, repr=False)
+    origin: Origin | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 def texts_to_classify(source: LabelledTexts, tokenizer: Tokenizer, *, tokens: int) -> Examples:
@@ -112,7 +112,7 @@ def texts_of(
         [users[row] for row in rows],
         [table.row(row) for row in rows],
         classes,
-        origin and origin.at(rows),
+        origin=origin and origin.at(rows),
     )
 
 

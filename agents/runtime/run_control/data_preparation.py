@@ -120,6 +120,7 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     )
     if share is None and len(contents) == 1:
         share = request.default_share
+        request = replace(request, held_out=share)
     images = [content for content in contents if isinstance(content, list)]
     if len(images) == len(contents):
         prepared = _prepare_images(request, images, share, earlier, progress, notes.setdefault)
@@ -128,7 +129,7 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     else:
         examples = [content for content in contents if not isinstance(content, list)]
         prepared = _prepare_examples(request, examples, share, earlier, notes.setdefault)
-    if len(contents) > 1:
+    if len(contents) > 1 and all(finding.kind != "users" for finding in prepared.manifests[0].findings):
         training, held_out = ((entry.user for entry in manifest.images) for manifest in prepared.manifests)
         note_common_users(training, held_out, notes.setdefault)
     return replace(prepared, notes=(*notes, *prepared.notes))

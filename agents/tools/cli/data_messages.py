@@ -11,7 +11,7 @@ from pathlib import Path
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.console import console, print_warnings
 from fedbus.agents.tools.cli.progress_bar import busy_with, progress_bar
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import USERS, DatasetManifest
@@ -73,8 +73,7 @@ def print_prepared(prepared: PreparedData) -> None:
     for note in prepared.notes:
         print_line(note)
 
-    for finding in prepared.manifests[0].findings:
-        console.print(printable(f"warning: {finding}"), style="yellow", soft_wrap=True)
+    print_warnings(prepared.manifests[0].findings)
 
 
 def suggest_training(request: Preparation, prepared: PreparedData) -> None:

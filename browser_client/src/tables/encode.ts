@@ -28,7 +28,7 @@ export const plain = (text: string): string =>
 
 /** Return whether a cell is empty or has a mark for a missing value. */
 export function isGap(column: Column, cell: string, notation: Notation = PLAIN): boolean {
-  if (column.type === 'number' && column.gap_codes?.includes(valueOf(column, plain(cell), notation) ?? NaN)) return true;
+  if (column.type === 'number' && column.gap_codes.includes(valueOf(column, plain(cell), notation) ?? NaN)) return true;
   const word = plain(cell).toLowerCase();
   return GAPS.includes(word) || (column.type !== 'category' && NO_VALUE.includes(word));
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
@@ -265,6 +266,36 @@ def test_wrong_options_are_explained(options, message, r):
     with pytest.raises(FedbusError) as refused:
         run(plain(r, ward=r.choice([*"uvw"], N), fever=r.integers(0, 2, N)), options)
     assert message in f"{refused.value.message} {refused.value.hint}"
+
+
+@pytest.mark.in_ci("0")
+@pytest.mark.parametrize("seed", range(20))
+def test_no_odd_table_breaks_the_check(seed):
+    r, checked = np.random.default_rng(seed), 0
+    names = ["time", "id", "patient", "status", "year", "text", "T", "a+b", "x"]
+
+    def column(n):
+        kinds = [
+            r.normal(size=n) * 10.0 ** r.integers(-30, 30),
+            r.integers(0, r.choice([1, 2, 3, 30]), n),
+            r.choice([-9, -8, 0, 1, 2, 98, 99, 999][r.integers(5) :], n),
+            np.arange(n) // r.integers(1, 9),
+            r.choice(["a", "b", "a|b", "|", "[]"], n),
+            r.random(n) < 0.1,
+            pd.date_range("2024-01-01", periods=n),
+            [f"a sentence that is long enough, number {at}" for at in range(n)],
+        ]
+        return pd.Series(kinds[r.integers(len(kinds))]).mask(r.random(n) < r.choice([0, 0, 0, 0, 0.3, 0.9, 1]))
+
+    for _ in range(40):
+        n, chosen = r.choice([15, 40, 200]), r.choice(names, r.integers(2, 7), replace=False).tolist()
+        rows = pd.DataFrame({name: column(n) for name in chosen})
+        rows.assign(**{chosen[-1]: column(n)}).to_csv("other.csv", index=False)
+        more = ["", "--gaps fill", "--distinct", "--latest row", "--gap-code 0", "--held-out other.csv"]
+        more += [f"--{option} {chosen[-1]}" for option in ("latest", "user", "without")]
+        with suppress(FedbusError):
+            checked += len(findings(rows, f"--label {chosen[0]} {r.choice(more)}")) <= 5
+    assert checked >= 10
 
 
 def test_what_only_resembles_a_fault_gets_no_finding(r):

@@ -42,6 +42,7 @@ export const NumberColumn = record({
   gap: optional(real),
   width: withDefault(integer(1), 1),
   unit: withDefault(text(), ''),
+  gap_codes: withDefault(list(real), []),
 });
 export type NumberColumn = Checked<typeof NumberColumn>;
 
