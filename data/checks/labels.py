@@ -26,7 +26,7 @@ def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
     """Find at most one reason why the labels are not what a model takes them for."""
     classes, label, origin = survey.classes, survey.label, survey.origin
     if len(classes) == 1 and classes[0]:
-        advice = "choose another --label, or add examples of other classes"
+        advice = "add examples of other classes" + (", or choose another --label" if origin else "")
         yield finding("labels", f"all examples have the label {quoted(classes[0])}", advice)
     elif censored := _censoring(survey):
         yield censored

@@ -5,6 +5,7 @@ The folder is written in steps, so that an interrupted preparation can be contin
 
 from __future__ import annotations
 
+import re
 import stat
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -119,7 +120,10 @@ def prepare(
     earlier = _read_earlier(directory)
     for manifest in earlier.values():
         _check_replaceable(directory, manifest, target, by_name)
-    start = next((name for name in earlier if _can_continue(earlier[name], target, by_name)), None)
+    # Every table has a "row 1", so such a name does not show that a complete dataset has the same image.
+    are_cells = all(re.search(r"\brow \d+$", name) for name in by_name)
+    known = [name for name in earlier if name == JOURNAL_NAME or not are_cells]
+    start = next((name for name in known if _can_continue(earlier[name], target, by_name)), None)
     old_files = {part.path for manifest in earlier.values() for part in manifest.parts}
     preparation = _DatasetWriter(directory, target, sources, progress, used_files=set(old_files))
     if start is not None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import zlib
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -20,7 +19,6 @@ from fedbus.data.formats.typed_tables import with_features
 from fedbus.data.preparing.named_arrays import array_parts, is_label_name
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.parts import choose_parts, merge_parts
-from fedbus.data.preparing.table_images import image_column
 from fedbus.data.tables.table import Table, as_column, table_of_frame
 from fedbus.data.wording import OTHER_DATA
 
@@ -40,7 +38,7 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
     ranges: dict[str, Any] = {}
     if not isinstance(source, Path):
         parts, notes = _parts(source, request, ranges, users), list[str]()
-        if isinstance(held_out, float) or request.split:
+        if isinstance(held_out, float) or request.split or (request.latest and held_out is None):
             source = merge_parts(Path(_NAME), parts, request, notes.append)
         elif held_out is None:
             source, held_out, *_ = *choose_parts(Path(_NAME), parts, request, notes.append), None
@@ -69,10 +67,6 @@ def _parts(source: Any, options: SourceOptions, ranges: dict[str, Any], users: A
         return {TRAIN: table}
     if not (table.user or options.user) and "user" in {*table.columns} - {*options.column_names}:
         table = replace(table, user="user")
-    if images := image_column(table):
-        # A folder keeps the images whose names it knows, so other images need other names.
-        keys = (cell["bytes"] or ascii(cell["path"]).encode() if cell else b"" for cell in table.columns[images])
-        table = replace(table, files=[f"image {zlib.crc32(key):08x} in" for key in keys])
     return {part: _with_pixels(found, ranges) for part, found in array_parts(table, options).items()}
 
 

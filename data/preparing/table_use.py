@@ -14,6 +14,7 @@ import numpy as np
 from fedbus.data.errors import QuestionError
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_images import file_column, image_column
+from fedbus.data.preparing.unlearned import check_columns
 from fedbus.data.tables.content import UNIQUE_WORDS, Content, Contents, has_sentences, why_useless
 from fedbus.data.tables.label import LABEL_WORD, find_label, label_choices, usual_label
 from fedbus.data.tables.notation import Notation, find_notation
@@ -61,6 +62,7 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
         if options.label is None:
             return TableUse("continued", options.text)
         return TableUse("classified", options.text, options.label, _user(table, options, note))
+    check_columns(table, options, note)
     if images := image_column(table):
         return TableUse("encoded", images, _label(table, options, images, note))
     declared = _declared_label(table, options, note)

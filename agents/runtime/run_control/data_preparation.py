@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
@@ -13,6 +14,7 @@ import numpy as np
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
 from fedbus.artifacts.model_input import form_of, read_model_input
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.checks.check import check_examples
 from fedbus.data.class_names import labels_in, unknown_classes_error
@@ -81,7 +83,20 @@ def prepare_data(request: Preparation, *, progress: Progress = lambda label, don
             source = _unpack(source, stack, progress)
         if isinstance(held_out, Path) and is_archive(held_out):
             held_out = _unpack(held_out, stack, progress)
-        return _prepare(replace(request, source=source, held_out=held_out, name=_name(request)), progress)
+
+        def advice(text: str) -> str:
+            # A command cannot use the unpacked files, which are deleted.
+            start, *command = re.split("write .* with this command|prepare it: |prepare one of them, ", text)
+            is_gone = command and source is not request.source
+            return f"{start}unpack the archive and prepare its content, which prints the next step" if is_gone else text
+
+        try:
+            prepared = _prepare(replace(request, source=source, held_out=held_out, name=_name(request)), progress)
+        except FedbusError as error:
+            if advice(error.hint) == error.hint:
+                raise
+            raise type(error)(error.message, hint=advice(error.hint)) from None
+        return replace(prepared, notes=tuple(map(advice, prepared.notes)))
 
 
 def _name(request: Preparation) -> str:

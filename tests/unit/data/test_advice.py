@@ -115,3 +115,18 @@ def test_the_options_in_advice_on_arrays_work() -> None:
     with pytest.raises(fedbus.FedbusError) as caught:
         fedbus.prepare("b.npz")
     assert fedbus.prepare("b.npz", without=caught.value.hint.partition("--without ")[2]).summary.examples == 8
+
+
+def test_sound_and_masks_in_tables_are_named() -> None:
+    clips = pandas.DataFrame({"file": [f"{at}.wav" for at in range(10)], "fold": np.arange(10) % 3, "label": Y})
+    assert "--without file " in hint(clips, "the column file .* has sound")
+    assert fedbus.prepare(clips, without="file").summary.examples == 8
+    assert "has sound" in str(fedbus.prepare(clips.assign(pitch=X[:, 0])))
+    hint({"audio": [{"bytes": b"RIFF....WAVE", "path": None}] * 10, "label": Y}, "has sound")
+    photos = [*map(picture, range(10))]
+    assert "no segmentation" in str(fedbus.prepare({"image": photos, "annotation": photos}))
+
+
+def test_no_command_names_the_deleted_files_of_an_archive() -> None:
+    np.savez(new("users/0.npz"), data={"x": X, "y": Y})
+    assert "or unpack the archive" in hint(shutil.make_archive("users", "zip", "users"), "can run any code")
