@@ -168,7 +168,7 @@ def find_emptiness(survey: Survey, persons: Column | None) -> Iterator[Finding]:
     if not survey.inputs or options.column:
         return
     measured = [it for it in survey.inputs if not (it.is_date or it is persons or _names_things(it))]
-    best = max([0, *(column.explained for column in measured)])
+    best = max([0.01, *(column.explained for column in measured)])
     names = listed(column.name for column in survey.inputs)
     lack = f"no input explains more than {best:.0%} of {label}" if measured else f"only ids and times remain ({names})"
     if best < 0.05:

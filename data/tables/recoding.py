@@ -61,11 +61,14 @@ def class_columns(contents: Mapping[str, Content], names: Sequence[str], member:
         if not is_flag(contents[names[first]]):
             break
         marks = np.zeros(contents[member].rows)
-        for end, name in enumerate(names[first:], first + 1):
-            if not is_flag(contents[name]) or (marks := marks + contents[name].numbers).max() > 1:
+        group = []
+        for name in names[first:]:
+            if not is_flag(contents[name]) or (marks + contents[name].numbers).max() > 1:
                 break
-            if marks.all() and end - first > 1 and member in names[first:end]:
-                return list(names[first:end])
+            marks += contents[name].numbers
+            group.append(name)
+        if marks.all() and len(group) > 1 and member in group:
+            return group
     return []
 
 

@@ -141,7 +141,7 @@ def _gap(column: Column) -> str:
 
 def doubtful_findings(config: RunConfig, users: DatasetManifest, held_out: DatasetManifest) -> tuple[str, ...]:
     """Return the findings that a run repeats. Other held-out data and a labeller make some kinds void."""
-    void = ["copies", "persons", "time"] * (held_out.findings != users.findings)
+    void = ["copies", "persons", "users", "time"] * (held_out.findings != users.findings)
     void += ["labels"] * (config.labelling.provider != "truth")
     found = [it for it in users.findings if it.doubtful and it.kind not in void]
     lines = [f"{it}{' (in fedbus data prepare)' * bool(it.options)}" for it in found]

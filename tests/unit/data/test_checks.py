@@ -238,7 +238,7 @@ def test_copies_of_photos(r):
 
 def test_a_table_of_images_gives_classes_and_persons(r):
     files, kind = [f"{at}.png" for _, at, _ in photos(r, 60)], np.arange(60) // 4 % 3
-    marks = {name: 1.0 * (kind == at) for at, name in enumerate(["MEL", "NV", "BCC", "UNK"])}
+    marks = {name: 1.0 * (kind == at) for at, name in enumerate(["MEL", "NV", "BCC", "AK", "DF", "SCC", "UNK"])}
     settle({"image": files, **marks, "lesion_id": np.arange(60) // 4}, "persons", "--user lesion_id")
     assert parts()[0].classes == ("BCC", "MEL", "NV")
     rows = {

@@ -182,6 +182,8 @@ export function withArguments(options: Options, [flag, ...rest]: readonly string
   const name = flag.slice(2).replaceAll('-', '_');
   if (name === 'distinct') return withArguments({ ...options, [name]: true }, rest);
   const value = rest.shift()!;
+  // An upload has a fixed fraction. Its own parts are merged as soon as an option says how to divide it.
+  if (name === 'held_out') return withArguments(options.latest ? options : { ...options, split: 'by-user' }, rest);
   const others = (list: string): string[] => ((options[list] ?? []) as string[]).filter((each) => each !== value);
   const next = { ...withOption(options, name, value) };
   if (['without', 'gap_code', 'column'].includes(name)) next[name] = [...others(name), value];

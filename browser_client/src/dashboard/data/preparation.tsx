@@ -49,7 +49,7 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
         )}
         {summary?.findings.map(({ evidence, advice, options: words }) => (
           <Warning key={evidence} text={`${evidence}; ${advice}`}>
-            {words.length > 0 && !words.includes('--held-out') && (
+            {words.length > 0 && (
               <button type="button" onClick={() => prepare(withArguments(options, words))}>
                 Apply
               </button>
