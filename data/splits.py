@@ -81,7 +81,8 @@ class Splitter:
                 raise PreparationError(f"all examples have the same {self.latest}", hint="correct --latest")
             later = counts.sum() - counts.cumsum()[:-1]
             is_late = (times > steps[np.abs(later - self.share * len(order)).argmin()]).tolist()
-            self.note(f"held out the latest {np.mean(is_late):.0%} of the examples, by {self.latest}")
+            known = f"; users can be in both parts, {_LEAK_WARNING}" if any(users) else ""
+            self.note(f"held out the latest {np.mean(is_late):.0%} of the examples, by {self.latest}{known}")
             return [at for at in order if not is_late[at]], [at for at in order if is_late[at]]
         owners = owners_of(users) if any(users) else []
         if held := self.held_out_users(counts_of(owners, labels) if owners else {}):

@@ -31,16 +31,23 @@ def check_examples(
     labels, close = [*find_wrong_labels(survey)], list[Finding]()
     # Masks resemble each other, which would only repeat their finding.
     if survey.held[survey.sample].any() and not masks:
-        close += find_copies(survey)
-        close += find_edited_copies(survey) if are_files and not close else ()
-        close += find_persons(survey, None if close else persons)
-        close += find_neighbours(survey, persons)
+        exact = [*find_copies(survey)]
+        close += (are_files and [*find_edited_copies(survey)]) or exact
+        close += _either([*find_persons(survey, None if close else persons)], [*find_neighbours(survey, persons)])
     named = [name for it in (*labels, *close) for option in it.options for name in option.split("+")]
     leaks = find_leaks(
         survey, [*named, *(column.name for column in survey.inputs if column.is_time and options.latest)]
     )
     found = (*masks, *labels, *find_emptiness(survey, persons), *leaks, *close, *find_codes(survey))[:MAX_FINDINGS]
     return tuple(map(_for_schema, found)) if has_schema else found
+
+
+def _either(persons: list[Finding], times: list[Finding]) -> list[Finding]:
+    """Return one finding on the split, because it cannot hold out both whole persons and the latest examples."""
+    if not (persons and times):
+        return persons[:1] or times
+    advice = f"{persons[0].advice}, or for a forecast of the known ones, {times[0].advice} instead"
+    return [persons[0].model_copy(update={"advice": advice})]
 
 
 def _for_schema(finding: Finding) -> Finding:

@@ -104,20 +104,26 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
     # A table may have a series for each shop or sensor.
     kinds = [it for it in survey.columns if not it.is_time and 1 < it.distinct <= len(survey.sample) / 10]
     series = persons or max(kinds, key=lambda column: column.explained, default=None)
+    # A neighbour flatters no model that learns more from an honest input.
+    best = min(0.75, max((it.explained for it in survey.inputs if not it.is_time), default=0))
     for time in sorted(times, key=lambda column: (not column.is_date, -column.distinct))[:_MAX_TIMES]:
         order = survey.shuffled[np.argsort(time.values[survey.shuffled])]
-        trials = [(order, 0.0)]
+        # Examples of one day may be alike without forming a series.
+        is_series = survey.is_quantity or survey.explained(np.tile(time.neighbours.unequal, (2, 1))) > 0.35
+        trials = [(order, 0.0)] if is_series else []
         if series and series.explained > 0.1:
             trials.append((order[np.argsort(series.values[order], kind="stable")], series.explained))
         for order, known in trials:
             pairs = _across(survey, order[np.isfinite(time.values[order])])
             explained = survey.explained(pairs)
-            if 1 - explained < 0.6 * (1 - known) - 1.5 * (1 - known) / np.sqrt(len(pairs) + 1) and (
-                not time.left_out or survey.distances(pairs, adjacent(survey.sample)).min() < _ALIKE
+            if (
+                explained > best
+                and 1 - explained < 0.6 * (1 - known) - 1.5 * (1 - known) / np.sqrt(len(pairs) + 1)
+                and (not time.left_out or survey.distances(pairs, adjacent(survey.sample)).min() < _ALIKE)
             ):
                 yield finding(
                     "time",
-                    f"held-out examples lie between training examples in {time.name}, and the next one explains "
+                    f"held-out examples lie between training examples in {time.name}, and the nearest in time explains "
                     f"{explained:.0%} of {survey.label}, which no forecast can use",
                     "hold out the latest with",
                     *("--latest", time.name, *survey.merging),
@@ -130,8 +136,8 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
         if (distance := _of_most(survey.distances(pairs, others))) < _ALIKE:
             yield finding(
                 "time",
-                f"held-out examples differ {1 - distance:.0%} less from the next one in the source than from others "
-                "with their label, as in a recording or a series",
+                f"neighbouring examples are in both parts, and differ {1 - distance:.0%} less than others with the "
+                "same label, as in a recording or a series",
                 "hold out the last ones with",
                 *("--latest", ROW, *survey.merging),
             )
@@ -164,8 +170,12 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
     order = np.argsort(keys)
     twins = order[np.searchsorted(keys[order], wanted).clip(max=len(keys) - 1)]
     equal = (survey.examples(probes) == survey.examples(twins)).reshape(len(probes), -1).all(axis=1)
+    # Filling gaps makes different examples equal.
+    gaps = [np.isinf(it.values[probes]) for it in survey.inputs if it.content.kind != "words"]
+    if 0 < len(survey.inputs) < 15:
+        equal &= ~np.any(gaps, axis=0)
     copied = equal & (survey.labels[probes] == survey.labels[twins])
-    if copied.sum() < max(2, _COPY_SHARE * len(probes), 0.95 * equal.sum()):
+    if copied.sum() < max(4, _COPY_SHARE * len(probes), 0.95 * equal.sum()):
         return
     # Chance repeats the usual examples, while copying also repeats the unusual ones.
     likelihood = np.zeros(len(probes))
@@ -175,7 +185,9 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
             counts[np.searchsorted(values, column.values[probes]).clip(max=len(counts) - 1)] / counts.sum()
         )
     is_unlikely = np.median(likelihood[copied]) < np.log(0.01 / len(keys))
-    if not survey.inputs or (is_unlikely and copied[likelihood <= np.median(likelihood)].mean() > copied.mean() / 2):
+    if not survey.inputs or (
+        is_unlikely and copied[likelihood <= np.median(likelihood)].mean() > max(_COPY_SHARE, copied.mean() / 2)
+    ):
         yield finding(
             "copies",
             f"about {copied.mean():.0%} of the held-out examples are copies of training examples",

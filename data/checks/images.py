@@ -77,6 +77,10 @@ def find_edited_copies(survey: Survey) -> Iterator[Finding]:
     probes, training = survey.examples(survey.sample[survey.held[survey.sample]][:_PROBES]), survey.parts[0].values
     twins = training[(unit(sketch_of(probes)) @ unit(sketch_of(training)).T).argmax(axis=1)]
     copied = (unit(probes) * unit(twins)).sum(axis=1) > _COPY_CORRELATION
-    if copied.sum() >= max(2, 0.1 * len(probes)):
+    edited = copied & (probes != twins).any(axis=(1, 2, 3))
+    if copied.mean() >= 0.1 and edited.sum() >= 2:
         evidence = f"about {copied.mean():.0%} of the held-out images look the same as a training image"
-        yield finding("copies", evidence, "fedbus data duplicates FOLDER --remove keeps one of each")
+        advice = (
+            "move the copies out of their folder with `fedbus data duplicates FOLDER --remove`, and prepare it again"
+        )
+        yield finding("copies", evidence, advice)

@@ -38,11 +38,12 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
         if it.explained >= least
         and (it.explained >= _DECIDING or it.content.kind == "words" or 3 * (1 - it.explained) < 1 - second)
     ]
-    if leaks:
+    group, evidence = _terms(survey, inputs) if survey.is_quantity else _flags(survey, inputs)
+    if leaks and not {*leaks} < {*group} < {*survey.inputs}:
         others = f", like {listed(it.name for it in leaks[1:])}" if leaks[1:] else ""
         evidence = f"{leaks[0].name} alone explains {leaks[0].explained:.0%} of {survey.label}{others}"
     else:
-        leaks, evidence = _terms(survey, inputs) if survey.is_quantity else _flags(survey, inputs)
+        leaks = group
     if 0 < len(leaks) <= min(_MAX_NAMED, len(survey.inputs) - 1):
         condition = "if that is unknown at the time of a prediction"
         if any(column.content.numbers.ndim > 1 for column in leaks):
@@ -52,7 +53,7 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
 
 
 def _flags(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]:
-    """Return the columns that leave their usual value only in one class, if they mark most of it, and the evidence."""
+    """Return the columns that leave their usual value in one class, if they mark most of it, and the evidence."""
     totals = np.bincount(survey.labels)
     flags: dict[int, dict[Column, np.typing.NDArray[np.bool]]] = {}
     for column in inputs:
@@ -60,15 +61,20 @@ def _flags(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]
         if 2 * counts.max(initial=0) > len(survey.sample):
             is_set = column.values != values[counts.argmax()]
             marked = np.bincount(survey.labels[is_set], minlength=len(totals))
-            label = int(marked.argmax())
-            if marked[label] >= max(5, 0.98 * marked.sum()) and (totals[label] / totals.sum()) ** marked[label] < 1e-6:
+            label = int((marked / totals).argmax())
+            purity, usual = marked[label] / max(1, marked.sum()), totals[label] / totals.sum()
+            # Another test for a rare disease agrees with the label far more often than a risk factor does.
+            is_test = len(values) == 2 and marked[label] >= 10 and purity >= max(1 / 3, 5 * usual)
+            if is_test or (purity >= 0.98 and marked[label] >= 5 and usual ** marked[label] < 1e-6):
                 flags.setdefault(label, {})[column] = is_set
     for label, found in flags.items():
-        share = np.any([*found.values()], axis=0)[survey.labels == label].mean()
+        is_set, inside = np.any([*found.values()], axis=0), survey.labels == label
         # Among many classes, an honest trait can mark one, as feathers mark birds.
-        if share >= 0.6 and label != totals.argmax() and totals[label] >= 0.6 * (totals.sum() - totals.max()):
+        is_main = label != totals.argmax() and totals[label] >= 0.6 * (totals.sum() - totals.max())
+        if is_main and (share := is_set[inside].mean()) >= (0.6 if inside[is_set].mean() > 0.95 else 0.8):
             names, name = listed(column.name for column in found), quoted(survey.classes[label])
-            return [*found], f"{share:.0%} of the class {name}, and hardly any other example, are marked by {names}"
+            others = f"only {is_set[~inside].mean():.0%} of the other examples"
+            return [*found], f"{share:.0%} of the class {name}, but {others}, are marked by {names}"
     return [], ""
 
 

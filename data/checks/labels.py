@@ -19,7 +19,6 @@ _DURATION = re.compile(r"t\d?|stop|.*(time|\b(durations?|surv\w*|follow ?up|tenu
 _EVENT = re.compile(
     r"e|d\d?|os|(\w* )?(f|fu)?stat(us)?|.*\b(events?|cens|censor\w*|dea(d|th)|died|observed|delta|relapsed?)\b.*"
 )
-_MANY_CLASSES = 20
 
 
 def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
@@ -30,6 +29,9 @@ def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
         yield finding("labels", f"all examples have the label {quoted(classes[0])}", advice)
     elif censored := _censoring(survey):
         yield censored
+    elif survey.has_amounts:
+        evidence = f"each of the {len(classes):,} numbers in {label} is a class, so a near miss counts as wrong"
+        yield finding("labels", evidence, "if they are amounts, add", "--predict", "quantity")
     elif survey.is_quantity:
         return
     elif combined := _combinations(classes):
@@ -46,11 +48,6 @@ def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
         if len(columns) > 2 and {*columns}.isdisjoint(survey.options.without) and not survey.options.column:
             evidence = f"{label} is one of {len(columns)} columns of which each example marks one ({listed(columns)})"
             yield finding("labels", evidence, "make them the classes with", "--label", "+".join(columns))
-    elif origin and survey.schema and len(classes) > _MANY_CLASSES and not survey.options.predict:
-        counts = np.bincount(survey.labels)
-        if origin.contents[label].kind == "number" and counts.max() > 20 * counts.min():
-            evidence = f"each of the {len(classes):,} numbers in {label} is a class, so a near miss counts as wrong"
-            yield finding("labels", evidence, "if they are amounts, add", "--predict", "quantity")
 
 
 def _combinations(classes: list[str]) -> list[str]:

@@ -35,6 +35,7 @@ _SKETCH = 64
 """Most input values by which two examples are compared."""
 _MEASURED = 10
 """Numbers with more distinct values than this are measurements, and others are like categories."""
+_MANY_CLASSES, _WHOLE = 20, re.compile(r"-?[0-9]{1,30}")
 _TIME_NAME = re.compile(
     r"\b(t|ts|time|timestamp|date|datetime|year|yr|quarter|datum|jahr|month|week|day|hour|period|step)\b"
 )
@@ -136,6 +137,7 @@ class Survey:
     Attributes:
         held: whether each example is held out.
         merging: the option that divides the examples anew, if the parts come from separate sources.
+        has_amounts: whether the classes are many numbers of unequal frequency. They are checked as a quantity.
         labels: the quantity of each example, or the index of its class in `classes`.
         sample: indices of random examples, in random order.
         label: name of the label for messages.
@@ -147,8 +149,11 @@ class Survey:
         self.parts, self.options, self.origin, self.schema = parts, options, parts[0].origin, parts[0].table
         self.entries = [entry for part in parts for entry in part.entries]
         self.held = np.arange(len(self.entries)) >= len(parts[0])
-        self.is_quantity = self.schema is not None and self.schema.label.type == "quantity"
         ids, self.classes = numbered([entry.label or "" for entry in self.entries])
+        kind, counts = self.schema and self.schema.label.type, np.bincount(ids)
+        is_uneven = kind == "classes" and len(counts) > _MANY_CLASSES and counts.max() > 20 * counts.min()
+        self.has_amounts = is_uneven and not options.predict and all(map(_WHOLE.fullmatch, self.classes))
+        self.is_quantity = kind == "quantity" or self.has_amounts
         self.labels: NDArray[Any] = np.array(self.classes, float)[ids] if self.is_quantity else ids
         self.label = (self.origin and self.origin.label) or "the label"
         self.shuffled = np.random.default_rng(1).permutation(len(ids))

@@ -35,9 +35,11 @@ def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | Non
     if details is None or len(recalls := [each for each in details.updated.per_class if each is not None]) < 2:
         return ""
     correct, examples, _ = details.updated.counts
-    # The recalls of a guess add up to 1.
-    if sum(correct) > max(examples) or sum(recalls) > BETTER_RECALL:
+    # A lead of less than one standard error is luck. The recalls of a guess add up to 1.
+    luck = (max(examples) * (1 - max(examples) / sum(examples))) ** 0.5
+    if sum(correct) > max(examples) + luck or sum(recalls) > BETTER_RECALL:
         return ""
     own, guessed = (ACCURACY.text(count / sum(examples)) for count in (sum(correct), max(examples)))
+    lead = ", which is within chance" if sum(correct) > max(examples) else ""
     ranks = f"; only its probabilities are better (AUC {score.auc:.3f})" if (score.auc or 0) >= USEFUL_AUC else ""
-    return f"the most frequent class: accuracy {own} against {guessed}{ranks}"
+    return f"the most frequent class: accuracy {own} against {guessed}{lead}{ranks}"

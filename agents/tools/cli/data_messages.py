@@ -17,7 +17,7 @@ from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import USERS, DatasetManifest
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
-from fedbus.data.wording import Progress, printable, some_of
+from fedbus.data.wording import OTHER_DATA, Progress, printable, some_of
 
 SHOWN_NAMES = 10
 """Maximum number of names or skipped files that a message lists."""
@@ -55,6 +55,8 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         print_line(f"{size}, {share} labelled with one of {number_of(len(manifest.classes), 'classes')}{named}")
     else:
         print_line(f"{size}, without labels. To add labels, use a folder for each class, or a labeller for the run.")
+        if manifest.skipped:
+            print_line(f"  If the skipped files have masks or other labels, see {OTHER_DATA}.")
     # A dataset without any label is meant for a labeller. A quantity may have levels that no example of a part has.
     if with_labels and labelled and not manifest.quantity:
         print_names("  without a label:", unlabelled)

@@ -77,8 +77,21 @@ def test_flags_that_mark_a_rare_class_together(r):
     settle(plain(r, heat=heat * 1, wear=wear * 1, label=(heat | wear) * 1), "leak", "--without heat --without wear")
 
 
+def test_other_tests_for_a_rare_class(r):
+    ill = r.random(N) < 0.08
+    smear, scan = r.random((2, N)) < np.where(ill, 0.75, 0.03)
+    settle(plain(r, smear=smear, scan=scan, label=ill), "leak", "--without smear --without scan")
+
+
+def test_persons_in_time_get_one_choice(r):
+    scores = (r.normal(size=(30, 20)).cumsum(axis=0) + r.normal(0, 5, 20)).ravel()
+    days = pd.date_range("2024-01-01", periods=30).repeat(20)
+    (found,) = findings(plain(r, patient=np.arange(N) % 20, date=days, label=scores))
+    assert (found.options, "--latest date instead" in found.advice) == (("--user", "patient"), True)
+
+
 def test_the_terms_of_a_sum(r):
-    guests, members = r.integers(0, 500, (2, N))
+    guests, members = r.integers(0, 60, N), r.integers(0, 500, N)
     settle(plain(r, c=guests, d=members, label=guests + members), "leak", "--without c --without d")
 
 

@@ -23,8 +23,11 @@ export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults
   const sizes = classes.map(({ examples }) => examples);
   const correct = sum(classes.map(({ index }) => details!.updated.confusion[index]![index] ?? 0));
   const recalls = sum(classes.map(({ recall }) => recall!));
-  if (classes.length < 2 || correct > Math.max(...sizes) || recalls > BETTER_RECALL) return '';
-  const [own, guessed] = [correct, Math.max(...sizes)].map((count) => percent(count / sum(sizes), 1));
+  const most = Math.max(...sizes);
+  const luck = Math.sqrt(most * (1 - most / sum(sizes)));
+  if (classes.length < 2 || correct > most + luck || recalls > BETTER_RECALL) return '';
+  const [own, guessed] = [correct, most].map((count) => percent(count / sum(sizes), 1));
+  const lead = correct > most ? ', which is within chance' : '';
   const ranks = `; only its probabilities are better (AUC ${score.auc?.toFixed(3)})`;
-  return `the most frequent class: accuracy ${own} against ${guessed}${(score.auc ?? 0) >= USEFUL_AUC ? ranks : ''}`;
+  return `the most frequent class: accuracy ${own} against ${guessed}${lead}${(score.auc ?? 0) >= USEFUL_AUC ? ranks : ''}`;
 }
