@@ -108,13 +108,14 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
     best = min(0.75, max((it.explained for it in survey.inputs if not it.is_time), default=0))
     for time in sorted(times, key=lambda column: (not column.is_date, -column.distinct))[:_MAX_TIMES]:
         order = survey.shuffled[np.argsort(time.values[survey.shuffled])]
-        # Examples of one day may be alike without forming a series.
-        is_series = survey.is_quantity or survey.explained(np.tile(time.neighbours.unequal, (2, 1))) > 0.35
-        trials = [(order, 0.0)] if is_series else []
+        trials = [(order, 0.0)]
         if series and series.explained > 0.1:
             trials.append((order[np.argsort(series.values[order], kind="stable")], series.explained))
         for order, known in trials:
             pairs = _across(survey, order[np.isfinite(time.values[order])])
+            if not survey.is_quantity:
+                # Examples that were collected on one day may share a class without forming a series.
+                pairs = pairs[np.diff(time.values[pairs]).ravel() != 0]
             explained = survey.explained(pairs)
             if (
                 explained > best

@@ -42,8 +42,8 @@ def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
             f"train for one label at a time, as in {OTHER_DATA}",
         )
     elif origin and len(classes) == 2:
-        table = origin.contents.table
-        names = [name for name, cells in table.columns.items() if len(cells) == len(table)]
+        known = {label, *(column.name for column in survey.columns)}
+        names = [name for name in origin.contents if name in known]
         columns = class_columns(origin.contents, names, label) if label in names else []
         if len(columns) > 2 and {*columns}.isdisjoint(survey.options.without) and not survey.options.column:
             evidence = f"{label} is one of {len(columns)} columns of which each example marks one ({listed(columns)})"

@@ -139,6 +139,7 @@ async def test_four_tables_give_each_site_a_model_and_nothing_of_their_rows_leav
 @pytest.mark.large
 async def test_the_exported_program_reads_rows_as_its_site_writes_them(shell: Shell) -> None:
     federation, rows = await Federation.of(shell, *SITES[:3]), patients(0)
+    rows["treated"] = rows.ill
 
     def write(site: str, path: Path) -> None:
         if site == "bern":
@@ -164,6 +165,8 @@ async def test_the_exported_program_reads_rows_as_its_site_writes_them(shell: Sh
     await federation.start("heart", "--like", "schema.json", "--rounds", "1")
     assert [await site.ended() for site in federation.sites.values()] == [0] * 3
     assert await predicted("bern") == await predicted("lyon")
+
+    assert "At this site, treated alone explains 100%" in (shell.folder / "lyon/heart/model/README.md").read_text()
 
 
 def predictions(model, table: pd.DataFrame) -> np.ndarray:

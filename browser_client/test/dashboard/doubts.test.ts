@@ -12,7 +12,8 @@ test('a model that finds a rare class beats a guess, even with a lower accuracy'
   expect(guess({}, [95, 0], [5, 0])).toBe('the most frequent class: accuracy 95.0% against 95.0%');
   expect(guess({ auc: 0.9 }, [95, 0], [5, 0])).toContain('AUC 0.900');
   expect(guess({}, [85, 10], [1, 4])).toBe('');
-  expect(guess({}, [26, 24], [25, 25])).toBe('');
+  expect(guess({}, [26, 24], [25, 25])).toContain('within chance');
+  expect(guess({}, [30, 20], [24, 26])).toBe('');
   expect(guess({}, [9, 0], [0, 0])).toBe('');
 });
 
