@@ -131,14 +131,17 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
                 )
                 return
     pairs = _across(survey, rows)
-    if persons is None and survey.explained(pairs) > _ALIKE:
+    if persons is None and (explained := survey.explained(pairs)) > 0.1 + 2 / np.sqrt(len(pairs) + 1):
         # Many files are sorted by their label, which harms nothing. So the other pairs have similar labels too.
         others = adjacent(survey.sample[np.argsort(survey.labels[survey.sample], kind="stable")])
-        if (distance := _of_most(survey.distances(pairs, others))) < _ALIKE:
+        distances = survey.distances(pairs, others)
+        # Inputs that hardly change between neighbours, such as rates of interest, tell a model the time.
+        is_dated = np.count_nonzero(distances < 0.1) > 1
+        if is_dated or (explained > _ALIKE and _of_most(distances) < _ALIKE):
             yield finding(
                 "time",
-                f"neighbouring examples are in both parts, and differ {1 - distance:.0%} less than others with the "
-                "same label, as in a recording or a series",
+                f"neighbouring examples are in both parts, explain {explained:.0%} of each other's label, and "
+                f"are alike in {np.mean(distances < _ALIKE):.0%} of the measured inputs, as in a series",
                 "hold out the last ones with",
                 *("--latest", ROW, *survey.merging),
             )

@@ -38,6 +38,7 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
         if it.explained >= least
         and (it.explained >= _DECIDING or it.content.kind == "words" or 3 * (1 - it.explained) < 1 - second)
     ]
+    leaks += [it for it in _siblings(survey, ranked) if it not in leaks]
     group, evidence = _terms(survey, inputs) if survey.is_quantity else _flags(survey, inputs)
     if leaks and not {*leaks} < {*group} < {*survey.inputs}:
         others = f", like {listed(it.name for it in leaks[1:])}" if leaks[1:] else ""
@@ -50,6 +51,13 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
             yield finding("leak", evidence, f"{condition}, remove it from the array")
         else:
             yield finding("leak", evidence, f"{condition}, add", *repeated("--without", [it.name for it in leaks]))
+
+
+def _siblings(survey: Survey, inputs: Sequence[Column]) -> list[Column]:
+    """Return further outcomes beside a quantity, such as Y2 beside Y1: they are named alike, and follow it closely."""
+    own, *others = ({*re.findall(r"[^\W\d]+", words_of(name))} for name in (survey.label, *(it.name for it in inputs)))
+    alike = [column for column, words in zip(inputs, others, strict=True) if 2 * len(own & words) >= max(1, len(own))]
+    return [it for it in alike if it.explained >= 0.7 and survey.is_quantity and 3 * len(alike) <= len(inputs)]
 
 
 def _flags(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]:
@@ -146,7 +154,7 @@ def _codes(column: Column, known: set[float]) -> list[float]:
             # A scale can begin at -1, and a standardised column anywhere.
             is_whole = all(code.is_integer() for code in codes)
             is_apart = gap > 2 * (rest[1] - rest[0]) or (ends == 1 and len(rest) >= 15 and count > 5 * weights[0])
-            is_code = is_apart and (is_whole or gap > span)
+            is_code = is_apart and (is_whole or (gap > span and share < 0.5))
         elif is_known or all(_USUAL_CODE.fullmatch(_text(code)) for code in codes):
             is_code = gap > span / 3 and gap > 3 * np.abs(np.diff(rest)).mean()
         else:
@@ -179,7 +187,8 @@ def find_emptiness(survey: Survey, persons: Column | None) -> Iterator[Finding]:
     lack = f"no input explains more than {best:.0%} of {label}" if measured else f"only ids and times remain ({names})"
     if best < 0.05:
         texts += [it for it in unused if it.left_out == UNIQUE_WORDS and _has_phrases(it)]
-    if texts and (best < 0.15 or all(column.distinct <= 2 for column in measured)):
+    if texts and (best < 0.15 or all(column.distinct <= 20 for column in measured)):
+        lack = lack if best < 0.15 else f"the inputs may be further labels or votes on them ({names})"
         evidence = f"the texts of {texts[0].name} are left out, and {lack}"
         yield finding("empty", evidence, "to classify them, add", "--text", texts[0].name, "--label", label)
     elif not measured:

@@ -32,7 +32,9 @@ def parse_codes(given: Iterable[str | float], table: Table, label: str) -> GapCo
             raise TableError(f"--gap-code {quoted(text)} has no number", hint=hint)
         names = [name for name in table.columns if (folded(name) == folded(column) if column else name != label)]
         if not names:
-            table.column(column, "--gap-code")
+            raise TableError(
+                f"{table.source} has no column {column!r}; it has {table.names}", hint="correct --gap-code"
+            )
         codes |= {name: (*codes.get(name, ()), code) for name in names}
     return codes
 

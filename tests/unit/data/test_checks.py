@@ -90,6 +90,25 @@ def test_persons_in_time_get_one_choice(r):
     assert (found.options, "--latest date instead" in found.advice) == (("--user", "patient"), True)
 
 
+def test_a_second_outcome(r):
+    heating = r.normal(size=N)
+    rows = plain(r, Y1=heating, Y2=heating + r.normal(0, 0.4, N))
+    settle(rows, "leak", "--without Y2", "--label Y1")
+
+
+def test_votes_beside_texts(r):
+    votes, texts = r.multinomial(5, [0.3, 0.3, 0.4], N), [f"a message of some length, number {at}" for at in range(N)]
+    rows = {**dict(zip("abc", votes.T, strict=True)), "tweet": texts, "label": votes.argmax(axis=1)}
+    settle(rows, "empty", "--text tweet --label label")
+
+
+def test_inputs_that_tell_the_time(r):
+    month = np.arange(N) // 40
+    rate, prices = r.normal(size=(2, 15))[:, month]
+    rows = plain(r, rate=rate, prices=prices, label=r.random(N) < np.where(month % 2, 0.85, 0.15))
+    settle(rows, "time", "--latest row")
+
+
 def test_the_terms_of_a_sum(r):
     guests, members = r.integers(0, 60, N), r.integers(0, 500, N)
     settle(plain(r, c=guests, d=members, label=guests + members), "leak", "--without c --without d")
@@ -318,7 +337,7 @@ def test_what_only_resembles_a_fault_gets_no_finding(r):
     rows = plain(
         r, id=range(N), gain=gains, mood=r.integers(-1, 2, N), born=born, age=r.integers(0, 99, N), label=classes
     )
-    assert findings(rows) == ()
+    assert findings(rows.assign(scaled=np.where(r.random(N) < 0.98, -0.06, r.uniform(13, 17, N)))) == ()
     votes = pd.DataFrame(r.integers(0, 2, (N, 5)), columns=[*"abcde"]).sort_values([*"abcde"])
     assert findings(votes.assign(label=votes.sum(axis=1) > 2)) == ()
 
