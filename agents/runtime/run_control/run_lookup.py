@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
 from itertools import groupby
 from typing import Literal
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
@@ -21,7 +19,6 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
-from fedbus.agents.core.views.doubts import model_doubts
 from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.agents.runtime.retention import expired_in
@@ -29,7 +26,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.subjects import events_of, events_of_type, filter_of, valid_token
+from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 from fedbus.bus.schemas.values import Ref
 
 CONNECT_S = 5.0
@@ -202,16 +199,6 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     kept = {number: model for number, model in models.items() if model.sha256 not in gone}
     shared = visitors.shared_round if started.config.visitors else None
     return RunModels(started.run, kept, scores, models.keys() - kept.keys(), shared)
-
-
-async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:
-    """Return ``model_doubts`` for a round. The details of its evaluation may have expired."""
-    stored = await bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number)))
-    evaluation, details = data if stored and isinstance(data := stored.event.data, ModelEvaluated) else None, None
-    if evaluation and evaluation.details:
-        with suppress(FedbusError, ValueError):
-            details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
-    return model_doubts(started, evaluation, details)
 
 
 def listed(models: Collection[int]) -> str:
