@@ -13,9 +13,9 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
-from fedbus.agents.runtime.run_control.run_lookup import find_doubts
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
+from fedbus.agents.runtime.run_control.stored_doubts import find_doubts
 from fedbus.agents.tools.analysis.replay import Replay
 from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path, PurePath
@@ -14,18 +13,17 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.measures import LOSS, MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
-from fedbus.agents.core.views.doubts import model_doubts
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
 from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
+from fedbus.agents.runtime.run_control.stored_doubts import find_doubts
 from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
@@ -49,7 +47,6 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output, sha256_of, temporary_folder, write_atomically
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.subjects import filter_of
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import Scaling, TableSchema, schema_file
 from fedbus.data.wording import first_of, markdown_text
@@ -191,7 +188,7 @@ async def fetched_model(
             labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
             scored_by=scored.users if scored else (),
             has_visitors=started.config.visitors is not None,
-            doubts=await _find_doubts(bus, started, number),
+            doubts=await find_doubts(bus, started, number),
         )
 
 
@@ -301,16 +298,6 @@ def score_in_words(model: RunModel) -> str:
         f"{score} This is the best model of its run. It was selected by its {name} on the same examples, so "
         f"expect a slightly {'lower' if criterion.is_more_better else 'higher'} {name} on new data."
     )
-
-
-async def _find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:
-    """Return ``model_doubts`` for a round. The details of its evaluation may have expired."""
-    stored = await bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number)))
-    evaluation, details = data if stored and isinstance(data := stored.event.data, ModelEvaluated) else None, None
-    if evaluation and evaluation.details:
-        with suppress(FedbusError, ValueError):
-            details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
-    return model_doubts(started, evaluation, details)
 
 
 def write_model(
