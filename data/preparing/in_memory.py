@@ -83,7 +83,7 @@ def _table(source: Any) -> Table:
         source = source.select_columns(source.format["columns"]).to_dict()
     elif not isinstance(source, Mapping | tuple):
         source = _items(source)
-    columns = {}
+    columns: dict[str, Any] = {}
     for name, values in _named(source).items():
         if _is_frame(values) and not is_label_name(str(name)):
             columns |= table_of_frame(values).columns

@@ -25,7 +25,8 @@ const { cells, file } = vectors<TableVectors>('tables');
 
 describe('the browser encodes as data/tables/encode.py does', () => {
   test.each(cells)('cells of type $column.type with the decimal sign $decimal', (expected) => {
-    const { column, decimal, day_first, values } = expected;
+    const { decimal, day_first, values } = expected;
+    const column = { gap_codes: [], ...expected.column };
     const encoded = Object.keys(values).map((cell) => {
       const found = encodeCell(column, cell, { decimal, dayFirst: day_first }).map(Math.fround);
       return [cell, found.some(Number.isNaN) ? null : found];
