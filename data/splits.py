@@ -142,6 +142,8 @@ def _times(origin: Origin | None, column: str) -> NDArray[np.float64]:
     if origin is None:
         raise PreparationError(f"the source is no table, so it has no column {column!r}", hint=hint)
     column = next((name for name in origin.contents if folded(name) == folded(column)), column)
+    if column not in origin.contents and folded(column).startswith(ROW):
+        raise PreparationError(f"the source has no column {column!r}", hint=hint)
     origin.contents.table.column(column, "--latest")
     content = origin.contents[column]
     if content.kind == "words" or content.numbers.ndim > 1:

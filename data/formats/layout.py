@@ -203,7 +203,8 @@ def _has_row_names(rows: Sequence[Sequence[str]], width: int) -> bool:
     """Return whether the first of `width` columns has the names or the numbers of the rows, and the last one cells."""
     complete = [row for row in rows if len(row) == width]
     names = [row[0] for row in complete]
-    numbers = [str(number) for number in range(1, len(names) + 1)]
+    first = int(names[0]) if len(names) > _MONOTONIC_STEPS and re.fullmatch("[0-9]{1,9}", names[0]) else 1
+    numbers = [str(number) for number in range(first, first + len(names))]
     return any(row[-1] for row in complete) and (
         names == numbers or (len(set(names)) == len(names) > 1 and not any(map(is_value, names)))
     )

@@ -14,10 +14,10 @@ _WORDS = {
     VALIDATION: "validation|valid|val|dev|evaluation|eval",
 }
 _PATTERNS = {
-    part: re.compile(rf"(?:(?<![a-z])|(?<=^[xy]))(?:{words})(?:[ _-]?set)?(?=[^a-z]|[xy]?$)")
+    part: re.compile(rf"(?:(?<![a-z])|(?<=^[xy])|(?<=data))(?:{words})(?:[ _-]?set)?(?=[^a-z]|data|[xy]?$)")
     for part, words in _WORDS.items()
 }
-_FILLERS = {"data", "dataset", "image", "images", "img", "of"}
+_FILLERS = {"data", "dataset", "image", "images", "img", "of", "percent"}
 
 
 class PartName(NamedTuple):
@@ -34,7 +34,7 @@ class PartName(NamedTuple):
 
 def part_name(name: str) -> PartName:
     """Split a name or a relative path. The outermost folder that mentions a part decides, with its last mention."""
-    steps = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower().split("/")
+    steps = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=Train|Test)", "_", name).lower().split("/")
     for step in steps:
         mentions = {found.start(): part for part, pattern in _PATTERNS.items() for found in pattern.finditer(step)}
         if mentions:

@@ -151,5 +151,6 @@ def classified_parts(sources: Sequence[LabelledTexts], options: SourceOptions, n
     parts = [texts_to_classify(source, tokenizer, tokens=tokens) for source in sources]
     full = sum(int((part.values[:, -1] != PADDING).sum()) for part in parts)
     if full:
-        note(f"a text has at most {tokens} tokens; {count_of(full, 'text')} may be cut; to keep more, add --tokens")
+        remedy = f"to keep more, add --tokens with a number above {tokens}"
+        note(f"a text has at most {tokens} tokens; {count_of(full, 'text')} may be cut; {remedy}")
     return parts

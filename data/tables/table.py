@@ -154,8 +154,9 @@ class Table:
             from rapidfuzz import process
             from rapidfuzz.distance import OSA
 
+            wanted = f"column {name}" if f"column {name}" in self.columns else name
             similar = process.extractOne(
-                name, list(self.columns), scorer=OSA.normalized_similarity, processor=folded, score_cutoff=_MIN_SCORE
+                wanted, list(self.columns), scorer=OSA.normalized_similarity, processor=folded, score_cutoff=_MIN_SCORE
             )
             raise TableError(
                 f"{self.source} has no column {name!r}; it has {some_of(list(self.columns), 20)}",

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 import pandas
 import pytest
+from PIL import Image
 from scipy.io import wavfile
 
 import fedbus
@@ -24,6 +25,7 @@ X = np.random.default_rng(0).normal(size=(400, 6))
 ROW, HIGH = np.arange(400), X[:, 0] > 0
 FORMS = {
     "A torch dataset": "16x16x3",
+    "Labels in file names": "16x16x3",
     "Sound": "64x64x1",
     "Several labels": " 2 values",
     "Survival": " 2 values",
@@ -67,7 +69,9 @@ def _files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     }
     for name, columns in tables.items():
         pandas.DataFrame(columns).to_csv(f"{name}.csv", index=False)
+    Path("photos").mkdir()
     for at in range(100):
+        Image.new("RGB", (16, 16), (200 * (at % 2), at, 90)).save(f"photos/{('blue', 'red')[at % 2]}_{at}.jpg")
         (folder := Path("sounds", ("tone", "buzz")[at % 2])).mkdir(parents=True, exist_ok=True)
         wave = np.sin(np.arange(12_000 + 100 * at) * (0.1 + at / 1000))
         wavfile.write(folder / f"{at}.wav", 16_000, (9000 * (np.sign(wave) if at % 2 else wave)).astype(np.int16))

@@ -13,6 +13,11 @@ USEFUL_AUC = 0.7
 """From this mean AUC on, probabilities tell classes apart, even if the largest class always wins."""
 
 
+FEW_ROUNDS, ENOUGH_ROUNDS = 10, 50
+"""Shorter runs than the first number are trials. Small networks with random weights need about the second."""
+FALLING_LOSS = 0.03
+
+
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
     """Return the doubts about a run. Its newest model, which ``details`` describe, counts once the run has ended."""
     last = view.newest_evaluation if view.finished else None
@@ -26,6 +31,20 @@ def model_doubts(
     if evaluation is None or not evaluation.round or not (guess := _unbeaten_guess(evaluation, details)):
         return started.findings
     return f"the model of round {evaluation.round} is no better than always guessing {guess}", *started.findings
+
+
+def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
+    """Return advice for a short run that only guesses or still learns quickly. Return an empty text for any other."""
+    last = view.newest_evaluation
+    if not (view.started and view.finished and last and FEW_ROUNDS <= last.round < ENOUGH_ROUNDS):
+        return ""
+    before = view.evaluations.get(last.round - 3)
+    earlier, loss = before.updated.loss if before else None, last.updated.loss
+    if earlier and loss and (fall := 1 - loss / earlier) > FALLING_LOSS:
+        return f"the loss still fell by {fall:.0%} in the last 3 rounds; to learn more, try --rounds {ENOUGH_ROUNDS}"
+    if len(doubts) > len(view.started.findings):
+        return f"try --rounds {ENOUGH_ROUNDS}; if the model still only guesses, the inputs say too little for it"
+    return ""
 
 
 def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | None) -> str:

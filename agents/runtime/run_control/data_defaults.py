@@ -28,6 +28,7 @@ from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, load_dataset, read_manifest
+from fedbus.data.wording import OTHER_DATA
 
 PARTITION_PATHS = ("users", "images_per_user", "sources.partition")
 """The settings of a run that decide on its partition, in the order of the fields of ``UserExamples``."""
@@ -111,6 +112,9 @@ def ensure_artifacts(
     dataset = load_dataset(data, verify=False).manifest
     if fits(load_manifest(DEFAULT_ARTIFACTS, verify=False), dataset):
         return DEFAULT_ARTIFACTS
+    if not dataset.classes:
+        hint = f"prepare a folder with a subfolder for each class, or pass the labels in Python: see {OTHER_DATA}"
+        raise ExportError(f"{data} has no labels, and a model has at least two classes", hint=hint)
     folder = data.parent / "model" if data.name == USERS else data.parent / f"{data.resolve().name}-model"
     if is_temporary:
         built = build_suggested(data, folder, stage=stage, command=build_command(Path(USERS), Path(folder.name)))

@@ -16,8 +16,11 @@ from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, Dataset
-from fedbus.data.partition import Partition, partition
+from fedbus.data.partition import Partition, by_user, partition
 from fedbus.data.wording import count_of, listed
+
+_MANY_OWNERS = 1_000
+"""With a user for each of more owners, a round takes minutes."""
 
 
 class DataNotice(Notice):
@@ -107,6 +110,12 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, su
     lost = {entry.label for entry in manifest.images} - {manifest.images[index].label for index in used}
     if used and not (manifest.has_windows or manifest.quantity) and (names := sorted(filter(None, lost))):
         text += f", and none with the label {listed(names, 3)}"
+    if chosen.partition == BY_USER and chosen.users and len(users_in(manifest)) > _MANY_OWNERS:
+        scheme = f"{BY_USER}:{(owners := len(users_in(manifest)) // chosen.users)}"
+        largest = min(max(map(len, by_user(dataset, owners_per_user=owners))), MAX_IMAGES_PER_USER)
+        if owners > 1:
+            settings = f"`sources.partition={scheme}`, `users={chosen.users}` and `examples_per_user={largest}`"
+            return f"{text}; to use more, give each user those of {owners:,} owners: set {settings}."
     if chosen.partition == BY_USER:
         more = partition_for(manifest, users=len(users_in(manifest)), partition=BY_USER)
     else:

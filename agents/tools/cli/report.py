@@ -13,6 +13,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.doubts import advice_on_rounds
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, summary_of, user_results
 from fedbus.agents.runtime.photos import Photos, read_photos
@@ -177,6 +178,8 @@ async def make_report(
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
     for line in filter(None, lines):
         console.print(line, soft_wrap=True)
+    if advice := advice_on_rounds(view, result.warnings):
+        console.print(advice, soft_wrap=True)
     if timing := timing_in_words(view):
         console.print(timing, soft_wrap=True)
     if result.compared and result.per_class and 0 in view.merits:

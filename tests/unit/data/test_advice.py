@@ -130,3 +130,21 @@ def test_sound_and_masks_in_tables_are_named() -> None:
 def test_no_command_names_the_deleted_files_of_an_archive() -> None:
     np.savez(new("users/0.npz"), data={"x": X, "y": Y})
     assert "or unpack the archive" in hint(shutil.make_archive("users", "zip", "users"), "can run any code")
+
+
+@pytest.mark.parametrize("names", [("KDDTrain+", "KDDTest+"), ("datatraining", "datatest"), ("traindata", "testdata")])
+def test_parts_with_joined_names_and_row_numbers_of_r(names: tuple[str, str]) -> None:
+    for name, rows in zip(names, (range(1, 41), range(140, 155)), strict=True):
+        new(f"set/{name}.csv").write_text("a,label\n" + "".join(f'"{at}",{at % 7}.5,{at % 2}\n' for at in rows))
+    summary = fedbus.prepare("set").summary
+    assert (summary.examples, summary.held_out) == (40, 15)
+
+
+@pytest.mark.parametrize(
+    ("wrong", "advice"), [({"label": "5"}, "--label 'column 5'"), ({"latest": "rows"}, "--latest row")]
+)
+def test_a_near_miss_of_a_column_is_corrected(wrong: dict[str, str], advice: str) -> None:
+    FRAME.assign(label=Y).to_csv("t.csv", header=False, index=False)
+    with pytest.raises(fedbus.FedbusError) as caught:
+        fedbus.prepare("t.csv", **{"label": "column 5", **wrong})
+    assert advice in caught.value.hint

@@ -192,4 +192,4 @@ def test_texts_without_a_label_are_continued_and_what_could_be_their_label_is_no
     assert isinstance(labelled, LabelledTexts)
     (examples,) = examples_of(labelled, options, note=notes.append)
     assert (examples.classes, str(examples.form)) == (topics, "texts of up to 16 bytes")
-    assert notes[-1] == "a text has at most 16 tokens; 1 text may be cut; to keep more, add --tokens"
+    assert notes[-1].startswith("a text has at most 16 tokens; 1 text may be cut; to keep more, add --tokens with")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from copy import deepcopy
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ import fedbus
 from fedbus.agents.core.learning.scores import ClassScores, EvaluationDetails
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.core.views.doubts import model_doubts
+from fedbus.agents.core.views.doubts import advice_on_rounds, model_doubts
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.data_checks import doubtful_findings
@@ -65,6 +66,21 @@ def test_summary_report_card_and_later_runs_repeat_the_doubts(data: Path, tmp_pa
     assert paragraphs[2] == f"**Warning:** {first}"
     assert paragraphs[3].startswith(r"**Warning:** \<b")
     assert LEAK in typed("simulate", "--from", out, "--workers", "1")
+
+
+def test_a_short_run_that_only_guesses_advises_more_rounds(data: Path) -> None:
+    assert "try --rounds 50; if the model still only guesses" in typed(
+        "simulate", "--data", data, *SMALL, "--rounds", 10
+    )
+
+
+@pytest.mark.parametrize(("rounds", "loss", "is_advised"), [(10, 0.9, True), (10, 0.99, False), (50, 0.9, False)])
+def test_a_falling_loss_asks_for_more_rounds(plain: RunView, rounds: int, loss: float, is_advised: bool) -> None:
+    view = deepcopy(plain)
+    for at, value in {rounds - 3: 1, rounds: loss}.items():
+        score = Score(accuracy=0.5, loss=value)
+        view.evaluations[at] = plain.evaluations[1].model_copy(update={"round": at, "updated": score})
+    assert ("the loss still fell" in advice_on_rounds(view, ())) == is_advised
 
 
 def test_a_program_gets_the_doubts(data: Path, caplog: pytest.LogCaptureFixture) -> None:

@@ -90,6 +90,13 @@ def test_unused_examples_and_classes_are_counted(
     assert [f"The run uses {expected}" in as_options(line) for line in lines] == ([True] if expected else [])
 
 
+def test_thousands_of_owners_share_the_users(tmp_path: Path) -> None:
+    data = table(tmp_path, "ab" * 600, [f"patient {at}" for at in range(1200)])
+    (line,) = said(users=100, examples_per_user=1, sources={"data": data, "partition": "by-user"})
+    assert as_options(line).endswith("set --partition by-user:12, --users 100 and --examples 12.")
+    assert said(users=100, examples_per_user=12, sources={"data": data, "partition": "by-user:12"}) == []
+
+
 def test_rows_that_the_preparation_skipped_are_counted(tmp_path: Path) -> None:
     rows = [f"{at * at % 53},{'' if at in (3, 17) else 'ab'[at % 2]}" for at in range(22)]
     (tmp_path / "gaps.csv").write_text("\n".join(["age,label", *rows]))
