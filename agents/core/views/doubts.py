@@ -18,6 +18,9 @@ FEW_ROUNDS, ENOUGH_ROUNDS = 10, 50
 FALLING_LOSS = 0.03
 
 
+"""A model still learns if its loss falls by this share in three rounds."""
+
+
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
     """Return the doubts about a run. Its newest model, which ``details`` describe, counts once the run has ended."""
     last = view.newest_evaluation if view.finished else None

@@ -79,7 +79,8 @@ def test_a_falling_loss_asks_for_more_rounds(plain: RunView, rounds: int, loss: 
     view = deepcopy(plain)
     for at, value in {rounds - 3: 1, rounds: loss}.items():
         score = Score(accuracy=0.5, loss=value)
-        view.evaluations[at] = plain.evaluations[1].model_copy(update={"round": at, "updated": score})
+        view.rounds[at] = deepcopy(plain.rounds[1])
+        view.rounds[at].evaluation = plain.evaluations[1].model_copy(update={"round": at, "updated": score})
     assert ("the loss still fell" in advice_on_rounds(view, ())) == is_advised
 
 
