@@ -82,7 +82,7 @@ class Splitter:
             later = counts.sum() - counts.cumsum()[:-1]
             is_late = (times > steps[np.abs(later - self.share * len(order)).argmin()]).tolist()
             known = f"; users can be in both parts, {_LEAK_WARNING}" if any(users) else ""
-            each = " within each user and each sorted class" if self.latest == ROW else ""
+            each = " (within each user or sorted class, if any)" if self.latest == ROW else ""
             self.note(f"held out the latest {np.mean(is_late):.0%} of the examples, by {self.latest}{each}{known}")
             return [at for at in order if not is_late[at]], [at for at in order if is_late[at]]
         owners = owners_of(users) if any(users) else []

@@ -81,6 +81,7 @@ def find_edited_copies(survey: Survey) -> Iterator[Finding]:
     if copied.mean() >= 0.1 and edited.sum() >= 2:
         evidence = f"about {copied.mean():.0%} of the held-out images look the same as a training image"
         advice = (
-            "move the copies out of their folder with `fedbus data duplicates FOLDER --remove`, and prepare it again"
+            "list them with `fedbus data duplicates FOLDER --distance 2`; if they are copies and not only alike, "
+            "add --remove, and prepare the folder again"
         )
         yield finding("copies", evidence, advice)

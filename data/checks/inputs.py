@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from fedbus.data.checks.survey import Column, Survey, finding, repeated, words_of
+from fedbus.data.checks.survey import MIN_PAIRS, Column, Survey, finding, repeated, words_of
 from fedbus.data.findings import Finding
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED
 from fedbus.data.tables.content import ID, PERSON_COLUMN, ROW_NUMBER, UNIQUE_WORDS, has_sentences, is_id, may_be_id
@@ -18,8 +18,11 @@ _DECIDING = 0.975
 """An input that explains this share of the label decides it. The petals of iris explain up to 0.93."""
 _OUTSTANDING_CLASS, _OUTSTANDING_QUANTITY = 0.8, 0.93
 """Shares that suffice for a category, and for a number if all other inputs leave three times as much unexplained."""
+_DETAIL = 0.5
+"""Share from which a few further inputs are named beside one that decides a class."""
 _MAX_NAMED = 12
 """Most columns in one advice."""
+_LATER = {"next", "future", "tomorrow", "final", "after"}
 _USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
 
 
@@ -36,10 +39,16 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
         it
         for it in ranked
         if it.explained >= least
-        and (it.explained >= _DECIDING or it.content.kind == "words" or 3 * (1 - it.explained) < 1 - second)
+        and (it.explained >= _DECIDING or _is_category(it) or 3 * (1 - it.explained) < 1 - second)
     ]
+    if leaks and not survey.is_quantity:
+        # Where one column records the outcome, others often give its details. They would take its place.
+        details = [it for it in ranked if it.explained >= _DETAIL and it not in leaks]
+        leaks += details if 3 * len(details) <= len(ranked) else []
     leaks += [it for it in _siblings(survey, ranked) if it not in leaks]
     group, evidence = _terms(survey, inputs) if survey.is_quantity else _flags(survey, inputs)
+    if not (leaks or group or survey.is_quantity):
+        group, evidence = _factors(survey, inputs)
     if leaks and not {*leaks} < {*group} < {*survey.inputs}:
         others = f", like {listed(it.name for it in leaks[1:])}" if leaks[1:] else ""
         evidence = f"{leaks[0].name} alone explains {leaks[0].explained:.0%} of {survey.label}{others}"
@@ -53,11 +62,29 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
             yield finding("leak", evidence, f"{condition}, add", *repeated("--without", [it.name for it in leaks]))
 
 
+def _is_category(column: Column) -> bool:
+    return column.content.kind == "words" or column.distinct == 2
+
+
+def _factors(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]:
+    """Return the categories whose combinations are the classes, as in the design of an experiment, and the evidence."""
+    some, first = survey.sample, np.unique(survey.labels, return_index=True)[1]
+    fixed = [
+        it for it in inputs if it.distinct > 1 and (it.values[some] == it.values[first][survey.labels[some]]).all()
+    ]
+    combinations = {*zip(*(column.values[first].tolist() for column in fixed), strict=True)}
+    is_whole = len(combinations) == len(first) <= len(some) / MIN_PAIRS
+    return fixed if is_whole else [], f"each class is one combination of {listed(column.name for column in fixed)}"
+
+
 def _siblings(survey: Survey, inputs: Sequence[Column]) -> list[Column]:
     """Return further outcomes beside a quantity, such as Y2 beside Y1: they are named alike, and follow it closely."""
     own, *others = ({*re.findall(r"[^\W\d]+", words_of(name))} for name in (survey.label, *(it.name for it in inputs)))
-    alike = [column for column, words in zip(inputs, others, strict=True) if 2 * len(own & words) >= max(1, len(own))]
-    return [it for it in alike if it.explained >= 0.7 and survey.is_quantity and 3 * len(alike) <= len(inputs)]
+    alike = {
+        it: own & words for it, words in zip(inputs, others, strict=True) if len(own ^ words) <= 2 * len(own & words)
+    }
+    close = [it for it, shared in alike.items() if it.explained >= (0.2 if shared & _LATER else 0.6)]
+    return close if own and survey.is_quantity and 3 * len(alike) <= len(inputs) else []
 
 
 def _flags(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]:

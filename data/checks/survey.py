@@ -151,8 +151,7 @@ class Survey:
         self.held = np.arange(len(self.entries)) >= len(parts[0])
         ids, self.classes = numbered([entry.label or "" for entry in self.entries])
         kind, counts = self.schema and self.schema.label.type, np.bincount(ids)
-        is_uneven = kind == "classes" and len(counts) > _MANY_CLASSES and counts.max() > 20 * counts.min()
-        self.has_amounts = is_uneven and not options.predict and all(map(_WHOLE.fullmatch, self.classes))
+        self.has_amounts = kind == "classes" and not options.predict and _are_amounts(self.classes, counts)
         self.is_quantity = kind == "quantity" or self.has_amounts
         self.labels: NDArray[Any] = np.array(self.classes, float)[ids] if self.is_quantity else ids
         self.label = (self.origin and self.origin.label) or "the label"
@@ -282,6 +281,14 @@ class Survey:
         values = np.concatenate(found, dtype=float)
         values[np.isnan(values)] = np.inf
         return values
+
+
+def _are_amounts(classes: Sequence[str], counts: Indices) -> bool:
+    """Return whether classes are whole numbers of very unequal frequency: many, or several that peak in the middle."""
+    if len(counts) <= _MEASURED or counts.max() <= 20 * counts.min() or not all(map(_WHOLE.fullmatch, classes)):
+        return False
+    low, middle, high = (part.mean() for part in np.array_split(counts[np.argsort(np.array(classes, float))], 3))
+    return bool(len(counts) > _MANY_CLASSES or middle > 1.5 * max(low, high))
 
 
 def _is_unique(cells: object) -> bool:

@@ -21,6 +21,7 @@ from fedbus.data.splits import MIN_USERS, ROW, Split
 from fedbus.data.tables.label import LabelMarks
 from fedbus.data.tables.notation import Decimal
 from fedbus.data.tables.table import Table
+from fedbus.data.wording import OTHER_DATA
 
 HELD_OUT_SHARE = 0.2
 """Share of the examples that is held out for a run if neither an option nor the source has examples for evaluation."""
@@ -192,6 +193,8 @@ class SourceOptions:
             if getattr(self, name) and name not in (*allowed, *_COMMON_OPTIONS):
                 is_text = tuple(allowed) == TEXT_OPTIONS and self.column_names
                 hint = "if it has a table, add --read-as table" if is_text else "see fedbus data prepare --help"
+                if name == "label" and not is_text:
+                    hint += f"; for a table with the labels of files, see {OTHER_DATA}"
                 raise PreparationError(f"{option.flag} does not apply to {source}", hint=hint)
 
 

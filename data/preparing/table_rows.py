@@ -34,7 +34,7 @@ from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.recoding import GapCodes, parse_codes, with_joined_label, without_codes
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table, object_column
-from fedbus.data.wording import Note, count_of, quoted, some_of, summarised
+from fedbus.data.wording import OTHER_DATA, Note, count_of, quoted, some_of, summarised
 
 _WARNING_SHARE = 0.1
 """Share of skipped rows above which a note becomes a warning, because the others may not be typical."""
@@ -298,7 +298,10 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
     )
     if not selection.columns:
         reasons = some_of([f"{column.name}: {column.reason}" for column in selection.left_out])
-        raise TableError(f"{table.source} has no columns except labels" + (f" ({reasons})" if reasons else ""))
+        raise TableError(
+            f"{table.source} has no columns except labels" + (f" ({reasons})" if reasons else ""),
+            hint=f"if it has the labels of files, see {OTHER_DATA}",
+        )
     if options.column:
         return selection
     if counts := column_of_counts(selection.columns):

@@ -26,6 +26,7 @@ ROW, HIGH = np.arange(400), X[:, 0] > 0
 FORMS = {
     "A torch dataset": "16x16x3",
     "Labels in file names": "16x16x3",
+    "Labels in a table of ids": "16x16x3",
     "Sound": "64x64x1",
     "Several labels": " 2 values",
     "Survival": " 2 values",
@@ -63,6 +64,7 @@ def _files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         "reviews": {"review": texts, "mood": HIGH, "author": ROW // 20},
         "tags": {**inputs, "tags": np.where(HIGH, "dog|cat", "dog")},
         "survival": {**inputs, "time": 365 * np.exp(X[:, 0]), "event": (ROW % 5 > 0) * 1},
+        "labels": {"id": ROW, "label": ROW % 2},
         "movies": {"movieId": [0, 1], "genres": ["Drama|War", "Comedy"]},
         "ratings": {"userId": ROW // 20, "movieId": HIGH * 1, "rating": 2 + 2 * HIGH + ROW % 2, "timestamp": ROW},
         "pairs": {"sentence1": "a good film", "sentence2": texts, "label": HIGH},

@@ -41,9 +41,9 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     last = view.newest_evaluation
     if not (view.started and view.finished and last and FEW_ROUNDS <= last.round < ENOUGH_ROUNDS):
         return ""
-    before = view.evaluations.get(last.round - 3)
-    earlier, loss = before.updated.loss if before else None, last.updated.loss
-    if earlier and loss and (fall := 1 - loss / earlier) > FALLING_LOSS:
+    losses = [it.updated.loss or 0 for at, it in view.evaluations.items() if last.round - 3 <= at <= last.round]
+    is_falling = losses[-1] > 0 and losses == sorted(losses, reverse=True)
+    if is_falling and (fall := 1 - losses[-1] / losses[0]) > FALLING_LOSS:
         return f"the loss still fell by {fall:.0%} in the last 3 rounds; to learn more, try --rounds {ENOUGH_ROUNDS}"
     if len(doubts) > len(view.started.findings):
         return f"try --rounds {ENOUGH_ROUNDS}; if the model still only guesses, the inputs say too little for it"

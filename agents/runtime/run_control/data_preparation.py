@@ -209,7 +209,12 @@ def _prepare_examples(
     if scaled and (earlier is None or earlier.scaling is not None):
         parts = standardise(parts, None if earlier is None else earlier.scaling)
     if parts[0].columns:
-        note(f"input columns: {some_of(parts[0].columns, 20)}")
+        # The categories of one column must not hide the other columns.
+        names, schema = parts[0].columns, parts[0].table
+        if schema and len(names) > 20 and any(column.type == "category" for column in schema.columns):
+            note(f"input columns: {some_of([column.name for column in schema.columns], 50)}")
+        else:
+            note(f"input columns: {some_of(names, 20)}")
     if request.standardise is None and model is not None and parts[0].table is not None:
         _warn_of_large_values(parts[0], note)
     findings = check_examples(parts, request, has_schema=earlier is not None and earlier.table is not None)

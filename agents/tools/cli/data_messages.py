@@ -55,7 +55,7 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         print_line(f"{size}, {share} labelled with one of {number_of(len(manifest.classes), 'classes')}{named}")
     else:
         print_line(f"{size}, without labels. To add labels, use a folder for each class, or a labeller for the run.")
-        print_line(f"  If the names of the files have the labels, see {OTHER_DATA}.")
+        print_line(f"  If a table or the names of the files have the labels, see {OTHER_DATA}.")
         if manifest.skipped:
             print_line(f"  If the skipped files have masks or other labels, see {OTHER_DATA}.")
     # A dataset without any label is meant for a labeller. A quantity may have levels that no example of a part has.

@@ -96,6 +96,34 @@ def test_a_second_outcome(r):
     settle(rows, "leak", "--without Y2", "--label Y1")
 
 
+def test_a_second_outcome_of_a_forecast(r):
+    high = r.normal(size=N)
+    low, model, other = high + r.normal(size=(3, N)) * [[1], [0.5], [0.5]]
+    rows = plain(r, next_high=high, next_low=low, model_high_corrected=model, other=other)
+    settle(rows, "leak", "--without next_low", "--label next_high")
+
+
+def test_several_records_of_the_outcome(r):
+    ill = r.integers(0, 2, N)
+    rows = plain(r, label=ill, treated=ill ^ (r.random(N) < 0.025), billed=ill ^ (r.random(N) < 0.07))
+    settle(rows, "leak", "--without treated --without billed")
+
+
+def test_classes_that_are_combinations_of_inputs(r):
+    gene, drug = r.integers(0, 2, (2, N))
+    settle(plain(r, gene=gene, drug=drug, label=2 * gene + drug), "leak", "--without gene --without drug")
+
+
+def test_many_categories_hide_no_input(r):
+    assert (
+        "input columns: a, b, town, c\n" in run(plain(r, town=[f"t{at % 30}" for at in range(N)], c=r.random(N))).output
+    )
+
+
+def test_grades_are_amounts(r):
+    settle(plain(r, label=r.binomial(20, 0.5, N)), "labels", "--predict quantity")
+
+
 def test_votes_beside_texts(r):
     votes, texts = r.multinomial(5, [0.3, 0.3, 0.4], N), [f"a message of some length, number {at}" for at in range(N)]
     rows = {**dict(zip("abc", votes.T, strict=True)), "tweet": texts, "label": votes.argmax(axis=1)}
@@ -263,8 +291,8 @@ def test_copies_of_photos(r):
         Image.open(copy).resize((80, 80)).save(copy.with_suffix(".jpg"))
         copy.unlink()
     (found,) = findings("scans")
-    assert "fedbus data duplicates FOLDER --remove" in found.advice
-    CliRunner().invoke(app, "duplicates scans --remove")
+    assert "fedbus data duplicates FOLDER --distance 2" in found.advice
+    CliRunner().invoke(app, "duplicates scans --distance 2 --remove")
     assert findings("scans") == ()
 
 
