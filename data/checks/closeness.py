@@ -62,7 +62,7 @@ def _names_persons(survey: Survey, column: Column) -> bool:
         return True
     # In a measurement, examples with the next value are nearly as alike as those with the same one.
     next_ = 0 if content.kind == "words" else max(0, survey.explained(np.tile(unequal, (2, 1))))
-    distances = survey.distances(equal, unequal, without=column)
+    distances = survey.distances(equal, unequal, without=[column])
     # A category of a few values that decides the label is a leak instead.
     decides = same > 0.85 + 0.2 * next_ and (len(values) > 30 or distances[0] < _ALIKE)
     is_even = content.kind == "words" or has_ids or counts.std() < 0.8 * counts.mean()
@@ -136,7 +136,9 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
         others = adjacent(survey.sample[np.argsort(survey.labels[survey.sample], kind="stable")])
         distances = survey.distances(pairs, others)
         # Inputs that hardly change between neighbours, such as rates of interest, tell a model the time.
-        is_dated = np.count_nonzero(distances < 0.1) > 1
+        # A file can be sorted by several columns at once if most of their cells are equal, so these do not count.
+        sparse = [it for it in survey.inputs if 2 * it.tally[1].max(initial=0) > len(survey.sample)]
+        is_dated = np.count_nonzero(survey.distances(pairs, others, without=sparse) < 0.1) > 1
         if is_dated or (explained > _ALIKE and _of_most(distances) < _ALIKE):
             yield finding(
                 "time",

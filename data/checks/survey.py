@@ -182,13 +182,13 @@ class Survey:
             chance = chance if chance * len(pairs) >= 5 else 0
         return float(1 - differing / chance) if chance > 0 else 0.0
 
-    def distances(self, pairs: Indices, others: Indices, *, without: Column | None = None) -> Numbers:
+    def distances(self, pairs: Indices, others: Indices, *, without: Sequence[Column] = ()) -> Numbers:
         """Return how much each measured input differs within `pairs`, as a multiple of its difference within `others`.
 
         The result is in ascending order. Categories do not count, because sorting a file makes them equal too.
         """
         columns = [it for it in self.inputs[:_SKETCH] if it.content.kind == "number" and it.distinct > _MEASURED]
-        columns = [column for column in columns if column is not without]
+        columns = [column for column in columns if column not in without]
 
         def differences(pairs: Indices) -> Numbers:
             chosen = pairs[:: len(pairs) // 200 + 1].ravel()

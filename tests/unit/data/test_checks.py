@@ -120,6 +120,13 @@ def test_many_categories_hide_no_input(r):
     )
 
 
+def test_a_table_sorted_by_rare_amounts_is_no_series(r):
+    kind, (a, b, c, amount) = r.integers(0, 8, 4000), r.random((4, 4000))
+    rows = {"a": a, "b": b, "c": c, "gain": amount * (kind == 0), "loss": amount * (kind == 1)}
+    rows = pd.DataFrame({**rows, "label": r.random(4000) < np.where(kind < 2, 0.85, 0.2)})
+    assert findings(rows.sort_values(["loss", "gain"])) == ()
+
+
 def test_grades_are_amounts(r):
     settle(plain(r, label=r.binomial(20, 0.5, N)), "labels", "--predict quantity")
 
