@@ -517,7 +517,9 @@ def _conversion_hint(
             f"[(out.parent.mkdir(parents=True, exist_ok=True), {save}) for file in {found} for content in [{load}] "
             f'for out in [Path({text(out)}, file.relative_to({text(folder)})).with_suffix("{ending}")]]'
         )
+    # Only loading the content would show whether this holds.
+    condition = "it is a single data frame" if is_frame else "all examples have one shape"
     return (
-        f"pass the content to fedbus.prepare (see {OTHER_DATA}), or write {out} with this command, and prepare that "
-        f"{'folder' if folder else 'file'}: python -c {shlex.quote(program)}"
+        f"pass the content to fedbus.prepare (see {OTHER_DATA}), or if {condition}, write {out} with this command, "
+        f"and prepare that {'folder' if folder else 'file'}: python -c {shlex.quote(program)}"
     )

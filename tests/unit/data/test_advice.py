@@ -76,6 +76,14 @@ def test_conversions_keep_all_rows_and_columns() -> None:
         assert (summary.examples, summary.held_out, summary.form) == (8, 2, "vectors of 4 values"), source
 
 
+def test_a_pickle_of_several_frames_is_passed_as_it_is() -> None:
+    rows = FRAME.assign(label=Y)
+    for content in ({"train": rows[:8], "test": rows[8:]}, (FRAME, pandas.Series(Y))):
+        pandas.to_pickle(content, "frames.pkl")
+        assert "or if it is a single data frame" in hint("frames.pkl", "can run any code")
+        assert fedbus.prepare(pandas.read_pickle("frames.pkl")).summary.examples == 8
+
+
 def test_sound_is_named() -> None:
     for at in range(12):
         wavfile.write(new(f"sounds/{at % 2}/{at}.WAV"), 8000, np.arange(800, dtype=np.int16))
