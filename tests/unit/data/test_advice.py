@@ -137,7 +137,7 @@ def test_sound_and_masks_in_tables_are_named() -> None:
 
 def test_no_command_names_the_deleted_files_of_an_archive() -> None:
     np.savez(new("users/0.npz"), data={"x": X, "y": Y})
-    assert "or unpack the archive" in hint(shutil.make_archive("users", "zip", "users"), "can run any code")
+    assert ", unpack the archive" in hint(shutil.make_archive("users", "zip", "users"), "can run any code")
 
 
 @pytest.mark.parametrize("names", [("KDDTrain+", "KDDTest+"), ("datatraining", "datatest"), ("traindata", "testdata")])
