@@ -16,8 +16,6 @@ USEFUL_AUC = 0.7
 FEW_ROUNDS, ENOUGH_ROUNDS = 10, 50
 """Shorter runs than the first number are trials. Small networks with random weights need about the second."""
 FALLING_LOSS = 0.03
-
-
 """A model still learns if its loss falls by this share in three rounds."""
 
 

@@ -110,14 +110,13 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, su
     lost = {entry.label for entry in manifest.images} - {manifest.images[index].label for index in used}
     if used and not (manifest.has_windows or manifest.quantity) and (names := sorted(filter(None, lost))):
         text += f", and none with the label {listed(names, 3)}"
-    if chosen.partition == BY_USER and chosen.users and len(users_in(manifest)) > _MANY_OWNERS:
-        scheme = f"{BY_USER}:{(owners := len(users_in(manifest)) // chosen.users)}"
-        largest = min(max(map(len, by_user(dataset, owners_per_user=owners))), MAX_IMAGES_PER_USER)
-        if owners > 1:
-            settings = f"`sources.partition={scheme}`, `users={chosen.users}` and `examples_per_user={largest}`"
-            return f"{text}; to use more, give each user those of {owners:,} owners: set {settings}."
     if chosen.partition == BY_USER:
-        more = partition_for(manifest, users=len(users_in(manifest)), partition=BY_USER)
+        owners = len(users_in(manifest))
+        if chosen.users and owners > _MANY_OWNERS and (each := owners // chosen.users) > 1:
+            largest = min(max(map(len, by_user(dataset, owners_per_user=each))), MAX_IMAGES_PER_USER)
+            settings = f"`sources.partition={BY_USER}:{each}`, `users={chosen.users}` and `examples_per_user={largest}`"
+            return f"{text}; to use more, give each user those of {each:,} owners: set {settings}."
+        more = partition_for(manifest, users=owners, partition=BY_USER)
     else:
         # Other schemes with owners do not fill their users, so an average cannot be recommended.
         most = 0 if chosen.partition.startswith("by-") or not used else len(dataset) // chosen.users
