@@ -6,21 +6,30 @@ from collections.abc import Sequence
 
 from fedbus.data.checks.closeness import find_copies, find_neighbours, find_persons, person_column
 from fedbus.data.checks.images import find_edited_copies, find_masks
-from fedbus.data.checks.inputs import find_codes, find_emptiness, find_leaks
+from fedbus.data.checks.inputs import find_codes, find_emptiness, find_leaks, note_strongest
 from fedbus.data.checks.labels import find_wrong_labels
+from fedbus.data.checks.names import find_named_persons
 from fedbus.data.checks.survey import MIN_PAIRS, Survey
 from fedbus.data.examples import Examples
 from fedbus.data.findings import MAX_FINDINGS, Finding
 from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.splits import ROW
+from fedbus.data.wording import Note
 
 
 def check_examples(
-    parts: Sequence[Examples], options: SourceOptions, *, are_files: bool = False, has_schema: bool = False
+    parts: Sequence[Examples],
+    options: SourceOptions,
+    *,
+    are_files: bool = False,
+    has_schema: bool = False,
+    note: Note = lambda sentence: None,
 ) -> tuple[Finding, ...]:
     """Return the worst findings on the examples for training and, if there is a second part, the held-out ones.
 
     `options` are those with which they were prepared. `are_files` tells that each example is an image file.
     `has_schema` tells that an earlier schema has chosen columns and label. Windows of running text are not checked.
+    `note` receives a sentence on the strongest inputs.
     """
     form = parts[0].form
     if (form.name == "tokens" and not form.vocabulary) or sum(map(len, parts)) < MIN_PAIRS:
@@ -32,13 +41,17 @@ def check_examples(
     # Masks resemble each other, which would only repeat their finding.
     if survey.held[survey.sample].any() and not masks:
         exact = [*find_copies(survey)]
-        close += (are_files and [*find_edited_copies(survey)]) or exact
-        close += _either([*find_persons(survey, None if close else persons)], [*find_neighbours(survey, persons)])
+        in_names = [*find_named_persons(survey)] if persons is None and (are_files or survey.schema) else []
+        close += (are_files and not in_names and [*find_edited_copies(survey)]) or exact
+        times = [it for it in find_neighbours(survey, persons) if not (in_names and ROW in it.options)]
+        close += _either([*find_persons(survey, None if close else persons), *in_names], times)
     named = [name for it in (*labels, *close) for option in it.options for name in option.split("+")]
     leaks = find_leaks(
         survey, [*named, *(column.name for column in survey.inputs if column.is_time and options.latest)]
     )
     found = (*masks, *labels, *find_emptiness(survey, persons), *leaks, *close, *find_codes(survey))[:MAX_FINDINGS]
+    if not has_schema:
+        note_strongest(survey, [name for it in found for name in it.options], note)
     return tuple(map(_for_schema, found)) if has_schema else found
 
 

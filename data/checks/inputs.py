@@ -12,7 +12,7 @@ from fedbus.data.findings import Finding
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED
 from fedbus.data.tables.content import ID, PERSON_COLUMN, ROW_NUMBER, UNIQUE_WORDS, has_sentences, is_id, may_be_id
 from fedbus.data.tables.table import as_text
-from fedbus.data.wording import OTHER_DATA, listed, quoted
+from fedbus.data.wording import OTHER_DATA, Note, listed, one_line, quoted
 
 _DECIDING = 0.975
 """An input that explains this share of the label decides it. The petals of iris explain up to 0.93."""
@@ -22,6 +22,7 @@ _DETAIL = 0.5
 """Share from which a few further inputs are named beside one that decides a class."""
 _MAX_NAMED = 12
 """Most columns in one advice."""
+_MAX_STRONGEST = 6
 _LATER = {"next", "future", "tomorrow", "final", "after"}
 _USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
 
@@ -60,6 +61,19 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
             yield finding("leak", evidence, f"{condition}, remove it from the array")
         else:
             yield finding("leak", evidence, f"{condition}, add", *repeated("--without", [it.name for it in leaks]))
+
+
+def note_strongest(survey: Survey, named: Sequence[str], note: Note) -> None:
+    """Name the few inputs that say much more than most. Only their owner knows whether they are measured too late."""
+    ranked = sorted((it for it in survey.inputs if it.name not in named), key=lambda column: -column.explained)
+    if len(ranked) < 3 or any(column.content.numbers.ndim > 1 for column in ranked):
+        return
+    least = max(2 * ranked[len(ranked) // 2].explained, 0.05 + 2 / np.sqrt(len(survey.sample)))
+    if strongest := [f"{it.name} {it.explained:.0%}" for it in ranked[:_MAX_STRONGEST] if it.explained > least]:
+        note(
+            f"{'further ' * any(it.name in named for it in survey.inputs)}inputs that explain most of {survey.label}: "
+            f"{one_line(', '.join(strongest))}; if one is known only afterwards, leave it out with --without"
+        )
 
 
 def _is_category(column: Column) -> bool:

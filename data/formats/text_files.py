@@ -106,7 +106,7 @@ def read_texts(
 
     Raises TextError if a file is not text, or if the expression is invalid or matches no line.
     """
-    speaker_pattern = _compile(speaker) if speaker else None
+    speaker_pattern = user_pattern(speaker) if speaker else None
     files = [entry.path for entry in files_below(source, leave_out=leave_out)] if source.is_dir() else [source]
     contents: dict[Path, str] = {}
     for file in files:
@@ -148,7 +148,8 @@ def join_texts(texts: Sequence[str | None], users: Sequence[str | None]) -> Text
     return {user: "\n".join(parts) for user, parts in by_user.items()}
 
 
-def _compile(speaker: str) -> re.Pattern[str]:
+def user_pattern(speaker: str) -> re.Pattern[str]:
+    """Compile the value of `--user-pattern`, or raise TextError."""
     try:
         return re.compile(speaker)
     except re.error as error:

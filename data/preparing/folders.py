@@ -108,7 +108,9 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
         endings = [path.suffix.lower() for path in files() if {*options.without}.isdisjoint(path.parts)]
         if sum(map(is_sound, endings)) > _SOUNDS_PER_IMAGE * sum(ending in image_suffixes() for ending in endings):
             raise sound_error(folder)
-    options.reject_except(("classes_from", "without"), "a folder with files that are not text")
+    options.reject_except(
+        ("classes_from", "without", *["speaker"] * has_images), "a folder with files that are not text"
+    )
     return _image_parts(folder, files(), options, leave_out, note)
 
 

@@ -163,7 +163,8 @@ class SourceOptions:
     )
     speaker: str | None = _option(
         "Pattern at the beginning of lines that names the user of the following text, such as '(.+):' if each speech "
-        "is a paragraph below its speaker, or '([A-Z ]+):' for names in capitals.",
+        "is a paragraph below its speaker, or '([A-Z ]+):' for names in capitals. It also finds users in the names of "
+        "image files, and in the cells of --user: '(.+)_' finds S10 in S10_3.",
         "each person of a chat is a user, or else each file. '' keeps a chat as it is",
         _TEXTS,
         name="user_pattern",

@@ -29,6 +29,7 @@ from fedbus.data.images.decoding import open_upright
 from fedbus.data.preparing.folders import BOXES_HINT, BOXES_REASON, box_format, is_read_as_table, read_folder
 from fedbus.data.preparing.joined_tables import read_beside
 from fedbus.data.preparing.named_arrays import array_parts, is_batch, read_cifar
+from fedbus.data.preparing.named_users import with_users_of_cells, with_users_of_files
 from fedbus.data.preparing.options import TEXT_OPTIONS, SourceOptions
 from fedbus.data.preparing.parts import Part, choose_parts, merge_parts, read_json_parts
 from fedbus.data.preparing.table_images import image_sources, images_of, named_images
@@ -171,6 +172,9 @@ def read_sources(
     Raises the errors of `read_parts`, and QuestionError if it is unclear what a table is for.
     """
     found: list[Part] = []
+    pattern = options.speaker
+    # Readers take a pattern as a sign of running text.
+    options = replace(options, speaker=None) if options.user else options
     use = TableUse("rows") if has_schema else None
     contents: list[Part]
     if held_out is None and own_parts and isinstance(source, Path):
@@ -186,13 +190,15 @@ def read_sources(
             for sentence in content.notes:
                 note(sentence)
             content = with_joined_label(content.naming(options.column_names), options.label)
+            if pattern and options.user:
+                content = with_users_of_cells(content, options.user, pattern)
             path = Path(content.source)
             folder = path if path.is_dir() else path.parent
             use = use or find_use(content, options, folder, note=note)
             options.reject_except((*_OPTIONS[use.kind], *_READING_OPTIONS), f"the table {content.source}")
             found.append(_part_for_use(content, use, options, folder, note, is_first=not found))
         else:
-            found.append(content)
+            found.append(with_users_of_files(content, pattern) if pattern and isinstance(content, list) else content)
     return found
 
 

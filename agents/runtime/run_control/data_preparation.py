@@ -217,7 +217,7 @@ def _prepare_examples(
             note(f"input columns: {some_of(names, 20)}")
     if request.standardise is None and model is not None and parts[0].table is not None:
         _warn_of_large_values(parts[0], note)
-    findings = check_examples(parts, request, has_schema=earlier is not None and earlier.table is not None)
+    findings = check_examples(parts, request, has_schema=earlier is not None and earlier.table is not None, note=note)
     return write_datasets(parts, request.out, name=request.name, licence=request.licence, findings=findings)
 
 

@@ -397,3 +397,34 @@ def test_sound_public_data_get_no_finding():
     for source, label in sources:
         for options in "", "--seed 1 --gaps fill":
             assert findings(source, f"--label {label} {options}") == ()
+
+
+@pytest.mark.parametrize(("name", "pattern"), [("{}_{}", "(.+?)[-_]"), ("voice_S{}-{}", "(.+?[-_].+?)[-_]")])
+def test_persons_at_the_beginning_of_ids(name, pattern, r):
+    person = r.integers(0, 40, N)
+    table = plain(r, label=person % 2, name=[name.format(f"p{it}", at) for at, it in enumerate(person)])
+    settle(table, "persons", f"--user name --user-pattern '{pattern}'")
+    trained, held = ({entry.user for entry in part.manifest.images} for part in parts())
+    assert len(trained) + len(held) == len(trained | held) == 40
+
+
+def test_beginnings_of_ids_that_mean_nothing(r):
+    assert findings(plain(r, name=[f"p{at % 40}_{at}" for at in range(N)])) == ()
+
+
+def test_persons_at_the_beginning_of_file_names(r):
+    for folder, at, _ in photos(r, 96):
+        (folder / f"{at}.png").rename(folder / f"S{at % 16}_{at}.png")
+    settle("scans", "persons", "--user-pattern '(.+?)[-_]'")
+    with pytest.raises(FedbusError, match="matches no name, such as 'S"):
+        run("scans", "--user-pattern patient")
+    with pytest.raises(FedbusError, match="not a valid regular expression"):
+        run("scans", "--user-pattern '('")
+
+
+def test_a_strong_input_is_named_without_a_finding(r):
+    ill = r.integers(0, 2, N)
+    assert "explain most" not in run(plain(r, c=r.normal(size=N))).output
+    table = plain(r, label=ill, length=ill + r.normal(0, 0.7, N))
+    assert "inputs that explain most of label: length " in run(table).output
+    assert findings(table) == ()

@@ -1,0 +1,35 @@
+"""Find users at the beginning of ids and file names, such as `S10` in `S10_3.png`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from fedbus.data.dataset import MAX_ID
+from fedbus.data.errors import PreparationError
+from fedbus.data.formats.text_files import user_pattern
+from fedbus.data.images.writing import ImageSource
+from fedbus.data.tables.table import Table, object_column
+from fedbus.data.wording import quoted
+
+
+def with_users_of_cells(table: Table, column: str, pattern: str) -> Table:
+    """Return a table whose column has only the users that the pattern finds in its cells."""
+    users = _users_in([cell or "" for cell in table.texts(column, "--user")], pattern)
+    return table.with_columns({**table.columns, column: object_column(users)})
+
+
+def with_users_of_files(images: Sequence[ImageSource], pattern: str) -> list[ImageSource]:
+    """Return images with the users that the pattern finds in the names of their files."""
+    users = _users_in([image.name.rpartition("/")[2] for image in images], pattern)
+    return [replace(image, user=user) for image, user in zip(images, users, strict=True)]
+
+
+def _users_in(names: Sequence[str], pattern: str) -> list[str]:
+    """Return the first group of each match. A name that does not match is a user of its own."""
+    matches = [*map(user_pattern(pattern).match, names)]
+    users = [match and match[min(1, match.re.groups)] for match in matches]
+    if names and not any(users):
+        hint = "write a pattern for the beginning of names: '(.+)_' finds S10 in S10_3"
+        raise PreparationError(f"--user-pattern matches no name, such as {quoted(names[0])}", hint=hint)
+    return [(user or name)[:MAX_ID] for user, name in zip(users, names, strict=True)]
