@@ -51,7 +51,7 @@ def check_examples(
     )
     found = (*masks, *labels, *find_emptiness(survey, persons), *leaks, *close, *find_codes(survey))[:MAX_FINDINGS]
     if not has_schema:
-        note_strongest(survey, [name for it in found for name in it.options], note)
+        note_strongest(survey, note)
     return tuple(map(_for_schema, found)) if has_schema else found
 
 

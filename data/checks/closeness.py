@@ -181,7 +181,7 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
     if 0 < len(survey.inputs) < 15:
         equal &= ~np.any(gaps, axis=0)
     copied = equal & (survey.labels[probes] == survey.labels[twins])
-    if copied.sum() < max(4, _COPY_SHARE * len(probes), 0.95 * equal.sum()):
+    if copied.sum() < max(4, _COPY_SHARE * len(probes), 0.7 * equal.sum()):
         return
     # Chance repeats the usual examples, while copying also repeats the unusual ones.
     likelihood = np.zeros(len(probes))

@@ -22,7 +22,7 @@ _DETAIL = 0.5
 """Share from which a few further inputs are named beside one that decides a class."""
 _MAX_NAMED = 12
 """Most columns in one advice."""
-_MAX_STRONGEST = 6
+_MAX_STRONGEST = 8
 _LATER = {"next", "future", "tomorrow", "final", "after"}
 _USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
 
@@ -42,6 +42,8 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
         if it.explained >= least
         and (it.explained >= _DECIDING or _is_category(it) or 3 * (1 - it.explained) < 1 - second)
     ]
+    if not (leaks or survey.is_quantity) and len(ranked) >= 10 and ranked[0].explained > max(0.6, 1.5 * second):
+        leaks = ranked[:1]
     if leaks and not survey.is_quantity:
         # Where one column records the outcome, others often give its details. They would take its place.
         details = [it for it in ranked if it.explained >= _DETAIL and it not in leaks]
@@ -52,7 +54,10 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
         group, evidence = _factors(survey, inputs)
     if leaks and not {*leaks} < {*group} < {*survey.inputs}:
         others = f", like {listed(it.name for it in leaks[1:])}" if leaks[1:] else ""
+        further = [it for it in group if it not in leaks] if len({*leaks, *group}) < len(survey.inputs) else []
+        others += f", and {evidence}" if further else ""
         evidence = f"{leaks[0].name} alone explains {leaks[0].explained:.0%} of {survey.label}{others}"
+        leaks += further[: max(0, _MAX_NAMED - len(leaks))]
     else:
         leaks = group
     if 0 < len(leaks) <= min(_MAX_NAMED, len(survey.inputs) - 1):
@@ -63,15 +68,15 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
             yield finding("leak", evidence, f"{condition}, add", *repeated("--without", [it.name for it in leaks]))
 
 
-def note_strongest(survey: Survey, named: Sequence[str], note: Note) -> None:
+def note_strongest(survey: Survey, note: Note) -> None:
     """Name the few inputs that say much more than most. Only their owner knows whether they are measured too late."""
-    ranked = sorted((it for it in survey.inputs if it.name not in named), key=lambda column: -column.explained)
+    ranked = sorted(survey.inputs, key=lambda column: -column.explained)
     if len(ranked) < 3 or any(column.content.numbers.ndim > 1 for column in ranked):
         return
     least = max(2 * ranked[len(ranked) // 2].explained, 0.05 + 2 / np.sqrt(len(survey.sample)))
     if strongest := [f"{it.name} {it.explained:.0%}" for it in ranked[:_MAX_STRONGEST] if it.explained > least]:
         note(
-            f"{'further ' * any(it.name in named for it in survey.inputs)}inputs that explain most of {survey.label}: "
+            f"inputs that explain most of {survey.label}: "
             f"{one_line(', '.join(strongest))}; if one is known only afterwards, leave it out with --without"
         )
 
@@ -138,7 +143,7 @@ def _terms(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]
     weights = np.linalg.lstsq(values[:, :-1], values[:, -1])[0]
     is_sum = np.var(values[:, :-1] @ weights - values[:, -1]) < 1e-3
     terms = [column for column, weight in zip(columns, weights, strict=True) if is_sum and abs(weight) > 0.02]
-    return terms, f"{survey.label} is a weighted sum of {listed(column.name for column in terms)}"
+    return terms, f"{survey.label} is a weighted sum of {listed((column.name for column in terms), _MAX_NAMED)}"
 
 
 def find_codes(survey: Survey) -> Iterator[Finding]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from fedbus.data.checks.survey import Survey, finding, words_of
+from fedbus.data.checks.survey import Survey, are_amounts, finding, words_of
 from fedbus.data.findings import Finding
 from fedbus.data.tables.marks import is_value
 from fedbus.data.tables.recoding import class_columns
@@ -34,6 +34,9 @@ def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
         yield finding("labels", evidence, "if they are amounts, add", "--predict", "quantity")
     elif survey.is_quantity:
         return
+    elif not survey.schema and len(classes) > 10 and all(map(is_value, classes)) and _are_scores(survey):
+        evidence = f"each of the {len(classes):,} numbers in {label} is a class, so a near miss counts as wrong"
+        yield finding("labels", evidence, f"if they are scores, divide them into a few classes, as in {OTHER_DATA}")
     elif combined := _combinations(classes):
         yield finding(
             "labels",
@@ -48,6 +51,11 @@ def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
         if len(columns) > 2 and {*columns}.isdisjoint(survey.options.without) and not survey.options.column:
             evidence = f"{label} is one of {len(columns)} columns of which each example marks one ({listed(columns)})"
             yield finding("labels", evidence, "make them the classes with", "--label", "+".join(columns))
+
+
+def _are_scores(survey: Survey) -> bool:
+    """Return whether the numbers that label texts or images have fractions, or look like amounts."""
+    return any("." in name for name in survey.classes) or are_amounts(survey.classes, np.bincount(survey.labels))
 
 
 def _combinations(classes: list[str]) -> list[str]:

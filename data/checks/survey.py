@@ -151,7 +151,7 @@ class Survey:
         self.held = np.arange(len(self.entries)) >= len(parts[0])
         ids, self.classes = numbered([entry.label or "" for entry in self.entries])
         kind, counts = self.schema and self.schema.label.type, np.bincount(ids)
-        self.has_amounts = kind == "classes" and not options.predict and _are_amounts(self.classes, counts)
+        self.has_amounts = kind == "classes" and not options.predict and are_amounts(self.classes, counts)
         self.is_quantity = kind == "quantity" or self.has_amounts
         self.labels: NDArray[Any] = np.array(self.classes, float)[ids] if self.is_quantity else ids
         self.label = (self.origin and self.origin.label) or "the label"
@@ -283,7 +283,7 @@ class Survey:
         return values
 
 
-def _are_amounts(classes: Sequence[str], counts: Indices) -> bool:
+def are_amounts(classes: Sequence[str], counts: Indices) -> bool:
     """Return whether classes are whole numbers of very unequal frequency: many, or several that peak in the middle."""
     if len(counts) <= _MEASURED or counts.max() <= 20 * counts.min() or not all(map(_WHOLE.fullmatch, classes)):
         return False

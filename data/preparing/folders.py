@@ -108,6 +108,9 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
         endings = [path.suffix.lower() for path in files() if {*options.without}.isdisjoint(path.parts)]
         if sum(map(is_sound, endings)) > _SOUNDS_PER_IMAGE * sum(ending in image_suffixes() for ending in endings):
             raise sound_error(folder)
+    if options.label and (table := table_of((path.name for path in first), folder)):
+        note(f"{table} chooses the images and their labels; to use another table, prepare that file")
+        return {WHOLE: read_table(table, encoding=options.encoding, sheet=options.sheet)}
     options.reject_except(
         ("classes_from", "without", *["speaker"] * has_images), "a folder with files that are not text"
     )
@@ -212,7 +215,7 @@ def _image_parts(
     # In VOC, the folders have the photos and their masks.
     if len(labels) < 2 or ("JPEGImages" in labels and options.classes_from is None):
         _check_boxes(folder, boxes, images, note)
-    if len(labels) < 2 and not boxes and (table := table_of(images, folder)):
+    if len(labels) < 2 and not boxes and (table := table_of((image.name for image in images), folder)):
         note(f"{table} names these images; to use its labels, prepare it: {_command(table, leave_out)}")
     folders = [tuple(image.name.split("/")[:-1]) for image in images]
     parts = find_parts(set(folders), classes_from=options.classes_from)

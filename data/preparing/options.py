@@ -196,6 +196,8 @@ class SourceOptions:
                 hint = "if it has a table, add --read-as table" if is_text else "see fedbus data prepare --help"
                 if name == "label" and not is_text:
                     hint += f"; for a table with the labels of files, see {OTHER_DATA}"
+                elif name == "predict" and not is_text:
+                    hint = f"the labels of texts and images are classes; for scores, see {OTHER_DATA}"
                 raise PreparationError(f"{option.flag} does not apply to {source}", hint=hint)
 
 

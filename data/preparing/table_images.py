@@ -113,9 +113,9 @@ def named_images(
     return [*images, *contradictions, *unusable]
 
 
-def table_of(images: Iterable[ImageSource], folder: Path) -> Path | None:
+def table_of(images: Iterable[str], folder: Path) -> Path | None:
     """Return a table in `folder` or beside it that names some of the images, if there is one."""
-    names = {_file_name(image.name) for image in images}
+    names = {*map(_file_name, images)}
     names |= {os.path.splitext(name)[0] for name in names}
     for place in (folder, folder.absolute().parent):
         with suppress(OSError), os.scandir(place) as entries:

@@ -29,6 +29,7 @@ FORMS = {
     "Labels in a table of ids": "16x16x3",
     "Sound": "64x64x1",
     "Several labels": " 2 values",
+    "Scores of texts or images": "texts",
     "Survival": " 2 values",
     "Ratings": " 3 values",
     "Pairs of sentences": "texts",
@@ -62,6 +63,7 @@ def _files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     texts = [f"film {at} was {'really good' if HIGH[at] else 'bad'}" for at in ROW]
     tables = {
         "reviews": {"review": texts, "mood": HIGH, "author": ROW // 20},
+        "scores": {"review": texts, "score": 1 / (1 + np.exp(-X[:, 0]))},
         "tags": {**inputs, "tags": np.where(HIGH, "dog|cat", "dog")},
         "survival": {**inputs, "time": 365 * np.exp(X[:, 0]), "event": (ROW % 5 > 0) * 1},
         "labels": {"id": ROW, "label": ROW % 2},

@@ -44,7 +44,12 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     if is_falling and (fall := 1 - losses[-1] / losses[0]) > FALLING_LOSS:
         return f"the loss still fell by {fall:.0%} in the last 3 rounds; to learn more, try --rounds {ENOUGH_ROUNDS}"
     if len(doubts) > len(view.started.findings):
-        return f"try --rounds {ENOUGH_ROUNDS}; if the model still only guesses, the inputs say too little for it"
+        if (view.started.partition or "").startswith("by-user"):
+            return (
+                "users with few examples or a single class may pull the model apart; to see what it can learn from "
+                f"mixed examples, try --partition iid --rounds {ENOUGH_ROUNDS}"
+            )
+        return f"try --rounds {ENOUGH_ROUNDS}; if the model still only guesses, it needs more examples or other inputs"
     return ""
 
 
@@ -57,7 +62,8 @@ def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | Non
     correct, examples, _ = details.updated.counts
     # A lead of less than one standard error is luck. The recalls of a guess add up to 1.
     luck = (max(examples) * (1 - max(examples) / sum(examples))) ** 0.5
-    if sum(correct) > max(examples) + luck or sum(recalls) > BETTER_RECALL:
+    finds_small = sum(recalls) > BETTER_RECALL and (score.auc is None or score.auc > 0.5)
+    if sum(correct) > max(examples) + luck or finds_small:
         return ""
     own, guessed = (ACCURACY.text(count / sum(examples)) for count in (sum(correct), max(examples)))
     lead = ", which is within chance" if sum(correct) > max(examples) else ""

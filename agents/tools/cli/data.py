@@ -217,6 +217,8 @@ def duplicates(
     print_line(
         f"{report.compared} images compared, {len(report.groups)} groups of duplicates, {surplus} can be removed"
     )
+    if mixed := sum(len({Path(it.path).parent.name for it in group.images}) > 1 for group in report.groups):
+        print_line(f"{mixed} of the groups span subfolders; if these are classes, check the labels of these images")
     if report.unreadable:
         print_line(f"{len(report.unreadable)} files could not be compared")
     for file in report.unreadable[:SHOWN_NAMES]:

@@ -119,6 +119,9 @@ def suggest_build(request: Preparation, dataset: Path) -> None:
     print_line(f"  fedbus artifacts build --model {DEFAULT_MODEL} --train head --labels {users} -o {SUGGESTED_FOLDER}")
     print_line(f"  {prepare_command(replace(request, model=Path(SUGGESTED_FOLDER), for_new_model=False))}")
 
+    if request.out != dataset:
+        print_line(f"  fedbus demo --data {users} --artifacts {SUGGESTED_FOLDER}")
+
 
 def prepare_command(request: Preparation) -> str:
     """Return the command line of a preparation, with all options that do not have their default."""

@@ -428,3 +428,31 @@ def test_a_strong_input_is_named_without_a_finding(r):
     table = plain(r, label=ill, length=ill + r.normal(0, 0.7, N))
     assert "inputs that explain most of label: length " in run(table).output
     assert findings(table) == ()
+
+
+def test_one_of_many_inputs_that_says_far_more_than_the_others(r):
+    ill, noise = r.integers(0, 2, N), {name: r.normal(size=N) for name in "cdefghij"}
+    settle(plain(r, label=ill, lesion=ill + r.normal(0, 0.36, N), **noise), "leak", "--without lesion")
+
+
+def test_a_rank_and_the_terms_of_a_sum_are_named_together(r):
+    c, d = r.normal(size=(2, N))
+    rows = plain(r, c=c, d=d, place=pd.Series(c + d).rank(pct=True), label=c + d)
+    settle(rows, "leak", "--without place --without c --without d")
+
+
+def test_copies_of_which_some_have_another_label(r):
+    rows = plain(r, c=r.normal(size=N)).iloc[np.arange(N) % 200]
+    settle(rows.assign(label=rows.label ^ (r.random(N) < 0.08)), "copies", "--distinct")
+
+
+def test_scores_of_texts(r):
+    rows = {"text": [f"this is review {at}" for at in range(N)], "label": r.integers(0, 17, N) / 16}
+    assert ["if they are scores" in it.advice for it in findings(rows)] == [True]
+
+
+def test_a_label_for_a_folder_is_a_column_of_the_table_that_names_its_images(r):
+    rows = [(f"{folder.name}/{at}.png", "abc"[at % 3]) for folder, at, _ in photos(r)]
+    pd.DataFrame(rows, columns=["file", "grade"]).to_csv("scans/labels.csv", index=False)
+    assert findings("scans", "--label grade") == ()
+    assert parts()[0].classes == ("a", "b", "c")

@@ -132,3 +132,11 @@ def test_only_a_model_that_beats_no_guess_is_doubted(
     assert plain.started is not None
     doubts = model_doubts(plain.started, plain.evaluations[1].model_copy(update={"updated": score}), details)
     assert doubts[0].endswith(ending) if ending else not doubts
+
+
+def test_a_guessing_run_of_owners_advises_mixed_examples(plain: RunView) -> None:
+    view = deepcopy(plain)
+    view.started = view.started.model_copy(update={"partition": "by-user"})
+    view.rounds[10] = deepcopy(plain.rounds[1])
+    view.rounds[10].evaluation = plain.evaluations[1].model_copy(update={"round": 10})
+    assert advice_on_rounds(view, (GUESS,)).endswith("--partition iid --rounds 50")

@@ -50,7 +50,7 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
     if 0 < (count := examples[fewest]) < FEW_CLASS_EXAMPLES:
         sentences.append(
             f"The figures of {quoted_name(results.names[fewest])} rest on only {number_of(count, 'examples')}: "
-            f"each is {100 / count:.1f} points of recall, and about twice that on a half."
+            f"each is {100 / count:.1f} points of recall{', and about twice that on a half' * (count > 1)}."
         )
     if rare:
         largest, occurring = max(range(len(examples)), key=examples.__getitem__), sum(map(bool, examples))
