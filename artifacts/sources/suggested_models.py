@@ -19,6 +19,7 @@ from fedbus.data.image_format import sides
 from fedbus.data.tables.columns import width_of
 from fedbus.data.tables.schema import CategoryColumn
 from fedbus.data.tokens import BYTES
+from fedbus.data.wording import OTHER_DATA
 
 HIDDEN_WIDTH = 128
 """Width of the hidden layer of a model of vectors."""
@@ -137,7 +138,7 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> Suggestion:
                 Perceptron(values, 1 if quantity else len(dataset.classes)),
                 Vectors(values),
                 options=BuildOptions("full", "adamw", learning_rate=_rate_for_vectors(dataset)),
-                reason="one hidden layer learns most tables as well in ten rounds as on a single computer",
+                reason="one hidden layer suffices for most tables",
             )
     named = replace(model, name=dataset.name[:100])
     labelled = with_labels(named, dataset.classes, quantity)
@@ -156,7 +157,8 @@ def _text_model(dataset: DatasetManifest, tokens: int) -> Suggestion:
     if dataset.vocabulary is None:
         raise ExportError(
             "fedbus suggests no language model",
-            hint="name one with --model, such as a small GPT-2 configuration; for texts to classify, label each text",
+            hint="name one with --model, such as a small GPT-2 configuration; for texts to classify, label each text, "
+            f"as in {OTHER_DATA}",
         )
     # A single byte has little meaning. Three are part of a word. The tokens of a tokenizer are words or parts of words.
     length = min(3, tokens) if dataset.vocabulary <= len(BYTES) else 1

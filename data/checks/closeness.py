@@ -142,11 +142,20 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
         if is_dated or (explained > _ALIKE and _of_most(distances) < _ALIKE):
             yield finding(
                 "time",
-                f"neighbouring examples are in both parts, explain {explained:.0%} of each other's label, and "
-                f"are alike in {np.mean(distances < _ALIKE):.0%} of the measured inputs, as in a series",
-                "hold out the last ones with",
-                *("--latest", ROW, *survey.merging),
+                f"neighbouring examples are in both parts, have similar inputs, and explain {explained:.0%} of each "
+                "other's label",
+                "if they form a series, hold out the last ones with",
+                *("--latest", _order_of(times, pairs, others), *survey.merging),
             )
+
+
+def _order_of(times: list[Column], neighbours: Indices, others: Indices) -> str:
+    """Return the dates in which neighbours are close, or else `ROW`. A file's last rows may be one place's series."""
+    for column in (it for it in times if it.is_date and np.isfinite(it.values).all()):
+        near, far = (np.median(np.abs(np.diff(column.values[pairs]))) for pairs in (neighbours, others))
+        if near < 0.1 * far:
+            return column.name
+    return ROW
 
 
 def _orders_examples(column: Column, rows: Indices) -> bool:

@@ -66,7 +66,7 @@ def _patterns(path: str) -> set[str]:
 
 
 def find_edited_copies(survey: Survey) -> Iterator[Finding]:
-    """Find held-out images that differ from a training image only by compression, size or brightness."""
+    """Find held-out images that differ from a training image only by compression, size, brightness or a turn."""
 
     def unit(images: np.typing.NDArray[np.uint8]) -> np.typing.NDArray[np.float32]:
         values = images.astype(np.float32)
@@ -75,9 +75,20 @@ def find_edited_copies(survey: Survey) -> Iterator[Finding]:
         return np.asarray(values / (np.linalg.norm(values, axis=1, keepdims=True) + 1e-9))
 
     probes, training = survey.examples(survey.sample[survey.held[survey.sample]][:_PROBES]), survey.parts[0].values
-    twins = training[(unit(sketch_of(probes)) @ unit(sketch_of(training)).T).argmax(axis=1)]
-    copied = (unit(probes) * unit(twins)).sum(axis=1) > _COPY_CORRELATION
-    edited = copied & (probes != twins).any(axis=(1, 2, 3))
+    sketches = unit(sketch_of(training)).T
+
+    def copies(images: np.typing.NDArray[np.uint8]) -> tuple[np.typing.NDArray[np.bool], np.typing.NDArray[np.bool]]:
+        """Return which images have a copy, and which differ from it."""
+        twins = training[(unit(sketch_of(images)) @ sketches).argmax(axis=1)]
+        found = (unit(images) * unit(twins)).sum(axis=1) > _COPY_CORRELATION
+        return found, found & (images != twins).any(axis=(1, 2, 3))
+
+    (copied, edited), few = copies(probes), probes[: _PROBES // 5]
+    views = [few[:, ::-1], few[:, :, ::-1], *(np.rot90(few, turns, (1, 2)) for turns in (1, 2, 3))]
+    turned = np.any([copies(view)[0] for view in views if view.shape == few.shape], axis=0) & ~copied[: len(few)]
+    if turned.sum() >= max(3, 0.2 * len(few)):
+        evidence = f"about {turned.mean():.0%} of the held-out images are turned or mirrored training images"
+        yield finding("copies", evidence, "leave the copies out: name their folders or files with --without")
     if copied.mean() >= 0.1 and edited.sum() >= 2:
         evidence = f"about {copied.mean():.0%} of the held-out images look the same as a training image"
         advice = (

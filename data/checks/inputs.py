@@ -50,7 +50,7 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
         leaks += details if 3 * len(details) <= len(ranked) else []
     leaks += [it for it in _siblings(survey, ranked) if it not in leaks]
     group, evidence = _terms(survey, inputs) if survey.is_quantity else _flags(survey, inputs)
-    if not (leaks or group or survey.is_quantity):
+    if not (group or survey.is_quantity):
         group, evidence = _factors(survey, inputs)
     if leaks and not {*leaks} < {*group} < {*survey.inputs}:
         others = f", like {listed(it.name for it in leaks[1:])}" if leaks[1:] else ""
@@ -86,14 +86,19 @@ def _is_category(column: Column) -> bool:
 
 
 def _factors(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]:
-    """Return the categories whose combinations are the classes, as in the design of an experiment, and the evidence."""
+    """Return the categories that follow from the class, such as an experiment's factors, and the evidence."""
     some, first = survey.sample, np.unique(survey.labels, return_index=True)[1]
     fixed = [
         it for it in inputs if it.distinct > 1 and (it.values[some] == it.values[first][survey.labels[some]]).all()
     ]
     combinations = {*zip(*(column.values[first].tolist() for column in fixed), strict=True)}
-    is_whole = len(combinations) == len(first) <= len(some) / MIN_PAIRS
-    return fixed if is_whole else [], f"each class is one combination of {listed(column.name for column in fixed)}"
+    if len(first) > len(some) / MIN_PAIRS:
+        return [], ""
+    if len(combinations) == len(first):
+        return fixed, f"each class is one combination of {listed(column.name for column in fixed)}"
+    # An honest trait such as feathers also follows from the class, but has only two values.
+    coarser = [it for it in fixed if it.content.kind == "words" and it.distinct > 2]
+    return coarser, f"the class decides {listed(column.name for column in coarser)}, as it does a coarser label"
 
 
 def _siblings(survey: Survey, inputs: Sequence[Column]) -> list[Column]:

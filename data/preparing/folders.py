@@ -38,8 +38,10 @@ from fedbus.data.preparing.unlearned import OWN_CODE_HINT, is_sound, sound_error
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import Note, printable, some_of
+from fedbus.data.wording import OTHER_DATA, Note, printable, some_of
 
+_MAX_CLASS_FILES = 20
+"""Most text files of a folder that may each have one class."""
 _LISTED_FILES = 1_000
 """Files among which a published dataset is searched. Such datasets have a few dozen."""
 _DESCRIPTION_NAME = re.compile(r"(readme|licen[cs]e|notice|changelog).*|index|.*\.(names|info)", re.IGNORECASE)
@@ -100,6 +102,8 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
         _check_prose(folder, files(), options)
         options.reject_except(TEXT_OPTIONS, "a folder of text files")
         texts = read_texts(folder, speaker=options.speaker, leave_out=leave_out, encoding=options.encoding, note=note)
+        if not options.wants_windows and 1 < len(data) <= _MAX_CLASS_FILES and all(it.parent == folder for it in data):
+            note(f"a model learns to continue these texts; if each file has the lines of one class, see {OTHER_DATA}")
         groups = group_by_part(name for name in texts if not _DESCRIPTION_NAME.fullmatch(name))
         # Among other texts, "train" and "test" are words of a title.
         groups = groups if groups and WHOLE not in groups else {WHOLE: list(texts)}
@@ -209,7 +213,9 @@ def _image_parts(
             folder, leave_out=leave_out, classes_from=options.classes_from, without=options.without, note=note
         )
     except QuestionError:
-        _check_boxes(folder, boxes, (), note)
+        # Boxes beside their images do not explain the levels of folders.
+        if not any(path.with_suffix(ending).exists() for path in boxes for ending in (".jpg", ".png")):
+            _check_boxes(folder, boxes, (), note)
         raise
     labels = {image.label for image in images} - {None}
     # In VOC, the folders have the photos and their masks.

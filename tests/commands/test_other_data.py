@@ -30,6 +30,7 @@ FORMS = {
     "Sound": "64x64x1",
     "Several labels": " 2 values",
     "Scores of texts or images": "texts",
+    "A file of texts for each class": "texts",
     "Survival": " 2 values",
     "Ratings": " 3 values",
     "Pairs of sentences": "texts",
@@ -73,6 +74,9 @@ def _files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     }
     for name, columns in tables.items():
         pandas.DataFrame(columns).to_csv(f"{name}.csv", index=False)
+    Path("lines").mkdir()
+    for word in ("good", "bad"):
+        Path(f"lines/{word}.txt").write_text("\n\n".join(text for text in texts if word in text))
     Path("photos").mkdir()
     for at in range(100):
         Image.new("RGB", (16, 16), (200 * (at % 2), at, 90)).save(f"photos/{('blue', 'red')[at % 2]}_{at}.jpg")

@@ -15,7 +15,7 @@ USEFUL_AUC = 0.7
 
 FEW_ROUNDS, ENOUGH_ROUNDS = 10, 50
 """Shorter runs than the first number are trials. Small networks with random weights need about the second."""
-FALLING_LOSS = 0.03
+FALLING_LOSS = 0.02
 """A model still learns if its loss falls by this share in three rounds."""
 
 
@@ -39,17 +39,21 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     last = view.newest_evaluation
     if not (view.started and view.finished and last and FEW_ROUNDS <= last.round < ENOUGH_ROUNDS):
         return ""
+    # With the default decay, the rate is too small to learn anything after about 25 rounds.
+    longer = f"--rounds {ENOUGH_ROUNDS}" + " --learning-rate-decay 1" * (
+        view.started.config.training.learning_rate_decay < 1
+    )
     losses = [it.updated.loss or 0 for at, it in view.evaluations.items() if last.round - 3 <= at <= last.round]
     is_falling = losses[-1] > 0 and losses == sorted(losses, reverse=True)
     if is_falling and (fall := 1 - losses[-1] / losses[0]) > FALLING_LOSS:
-        return f"the loss still fell by {fall:.0%} in the last 3 rounds; to learn more, try --rounds {ENOUGH_ROUNDS}"
+        return f"the loss still fell by {fall:.0%} in the last 3 rounds; to learn more, try {longer}"
     if len(doubts) > len(view.started.findings):
         if (view.started.partition or "").startswith("by-user"):
             return (
                 "users with few examples or a single class may pull the model apart; to see what it can learn from "
-                f"mixed examples, try --partition iid --rounds {ENOUGH_ROUNDS}"
+                f"mixed examples, try --partition iid {longer}"
             )
-        return f"try --rounds {ENOUGH_ROUNDS}; if the model still only guesses, it needs more examples or other inputs"
+        return f"try {longer}; if the model still only guesses, it needs more examples or other inputs"
     return ""
 
 

@@ -456,3 +456,21 @@ def test_a_label_for_a_folder_is_a_column_of_the_table_that_names_its_images(r):
     pd.DataFrame(rows, columns=["file", "grade"]).to_csv("scans/labels.csv", index=False)
     assert findings("scans", "--label grade") == ()
     assert parts()[0].classes == ("a", "b", "c")
+
+
+def test_a_coarser_label(r):
+    species = r.integers(0, 9, N)
+    settle(plain(r, label=species, genus=[f"g{it // 3}" for it in species]), "leak", "--without genus")
+
+
+def test_turned_copies_of_photos(r):
+    for folder, at, image in photos(r):
+        image.rotate(90).save(folder / f"turned {at}.png")
+    assert ["turned or mirrored" in it.evidence for it in findings("scans")] == [True]
+    assert findings("scans", "--without 'turned*'") == ()
+
+
+def test_series_of_several_places_are_divided_by_date(r):
+    a, b = r.normal(size=(2, N)).cumsum(axis=1)
+    days = np.tile(pd.date_range("2020-01-01", periods=N // 6), 6)
+    settle({"day": days, "a": a, "b": b, "label": np.arange(N) // 17 % 2}, "time", "--latest day")
