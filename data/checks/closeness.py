@@ -58,7 +58,7 @@ def _names_persons(survey: Survey, column: Column) -> bool:
         return _is_named(column)
     _, equal, unequal = column.neighbours
     same, has_ids = survey.explained(equal), is_id(column.name, content) or may_be_id(column.name, content)
-    if has_ids and same >= 0.2:
+    if has_ids and (same >= 0.2 or words_of(column.name) == "id"):
         return True
     # In a measurement, examples with the next value are nearly as alike as those with the same one.
     next_ = 0 if content.kind == "words" else max(0, survey.explained(np.tile(unequal, (2, 1))))
@@ -66,7 +66,15 @@ def _names_persons(survey: Survey, column: Column) -> bool:
     # A category of a few values that decides the label is a leak instead.
     decides = same > 0.85 + 0.2 * next_ and (len(values) > 30 or distances[0] < _ALIKE)
     is_even = content.kind == "words" or has_ids or counts.std() < 0.8 * counts.mean()
-    return bool(decides or (is_even and len(equal) >= MIN_PAIRS and _of_most(distances) < 0.4))
+    limit = 0.85 if is_even and _of_most(distances) < 0.85 and _are_sessions(survey, column) else 0.4
+    return bool(decides or (is_even and len(equal) >= MIN_PAIRS and _of_most(distances) < limit))
+
+
+def _are_sessions(survey: Survey, column: Column) -> bool:
+    """Return whether the values divide the source into equal blocks, as if each person had recorded the same list."""
+    values = column.values[np.argsort(survey.positions)]
+    ends = np.flatnonzero(np.r_[True, values[1:] != values[:-1], True])
+    return len(ends) == column.distinct + 1 and not np.ptp(np.diff(ends))
 
 
 def _of_most(distances: Numbers) -> float:

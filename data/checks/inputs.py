@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 import numpy as np
 
@@ -242,6 +243,11 @@ def find_emptiness(survey: Survey, persons: Column | None) -> Iterator[Finding]:
         lack = lack if best < 0.15 else f"the inputs may be further labels or votes on them ({names})"
         evidence = f"the texts of {texts[0].name} are left out, and {lack}"
         yield finding("empty", evidence, "to classify them, add", "--text", texts[0].name, "--label", label)
+    elif measured and (hours := [it for it in _hours(survey) if it.explained > max(0.3, 2 * best)]):
+        evidence = (
+            f"the hour of {hours[0].name} explains {hours[0].explained:.0%}, but a date is one number, and {lack}"
+        )
+        yield finding("empty", evidence, f"add columns for hour and weekday, as in {OTHER_DATA}")
     elif not measured:
         has_items = any(column.left_out == ID for column in unused)
         task = "ratings of items by users" if has_items else "values to forecast from earlier ones"
@@ -261,6 +267,13 @@ def find_emptiness(survey: Survey, persons: Column | None) -> Iterator[Finding]:
             yield finding("empty", evidence, "to use it, name it and each other input with --column")
         else:
             yield finding("empty", evidence, "to use it, add", *repeated("--column", every))
+
+
+def _hours(survey: Survey) -> Iterator[Column]:
+    """Yield the hour of the day of each input with dates that span more than a week."""
+    for it in survey.inputs:
+        if it.content.kind == "date" and it.distinct and np.ptp(it.tally[0]) > 7:
+            yield replace(it, values=np.rint(np.nan_to_num(it.values, posinf=0) % 1 * 24))
 
 
 def _names_things(column: Column) -> bool:

@@ -46,6 +46,8 @@ def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
         )
     elif origin and len(classes) == 2:
         known = {label, *(column.name for column in survey.columns)}
+        # The survey has only some columns of a long series.
+        known |= {column.name for column in survey.schema.columns} if survey.schema else set()
         names = [name for name in origin.contents if name in known]
         columns = class_columns(origin.contents, names, label) if label in names else []
         if len(columns) > 2 and {*columns}.isdisjoint(survey.options.without) and not survey.options.column:

@@ -174,6 +174,7 @@ class Survey:
             return 0.0
         labels = self.labels[pairs]
         if self.is_quantity:
+            labels = labels.clip(*self._usual_range)
             differing, chance = np.square(labels[:, 0] - labels[:, 1]).mean(), 2 * labels.var()
         else:
             differing = np.count_nonzero(labels[:, 0] != labels[:, 1]) / len(pairs)
@@ -181,6 +182,12 @@ class Survey:
             # Pairs that nearly all have one class would agree anyway.
             chance = chance if chance * len(pairs) >= 5 else 0
         return float(1 - differing / chance) if chance > 0 else 0.0
+
+    @cached_property
+    def _usual_range(self) -> tuple[float, float]:
+        """The range of a quantity without its outliers. Two of them in one pair would seem to explain much."""
+        low, high = np.quantile(self.labels[self.sample], [0.01, 0.99])
+        return (low, high) if low < high else (-np.inf, np.inf)
 
     def distances(self, pairs: Indices, others: Indices, *, without: Sequence[Column] = ()) -> Numbers:
         """Return how much each measured input differs within `pairs`, as a multiple of its difference within `others`.
@@ -284,11 +291,15 @@ class Survey:
 
 
 def are_amounts(classes: Sequence[str], counts: Indices) -> bool:
-    """Return whether classes are whole numbers of very unequal frequency: many, or several that peak in the middle."""
-    if len(counts) <= _MEASURED or counts.max() <= 20 * counts.min() or not all(map(_WHOLE.fullmatch, classes)):
+    """Return whether classes are whole numbers of unequal frequency: many, far apart, or peaking in the middle."""
+    if len(counts) <= _MEASURED or not all(map(_WHOLE.fullmatch, classes)):
         return False
-    low, middle, high = (part.mean() for part in np.array_split(counts[np.argsort(np.array(classes, float))], 3))
-    return bool(len(counts) > _MANY_CLASSES or middle > 1.5 * max(low, high))
+    numbers = np.array(classes, float)
+    are_apart = np.ptp(numbers) > 3 * len(numbers)
+    if counts.max() <= 20 * counts.min():
+        return bool(are_apart and np.median(counts) == 1)
+    low, middle, high = (part.mean() for part in np.array_split(counts[np.argsort(numbers)], 3))
+    return bool(len(counts) > _MANY_CLASSES or are_apart or middle > 1.5 * max(low, high))
 
 
 def _is_unique(cells: object) -> bool:

@@ -31,6 +31,7 @@ FORMS = {
     "Several labels": " 2 values",
     "Scores of texts or images": "texts",
     "A file of texts for each class": "texts",
+    "Hours and weekdays": " 34 values",
     "Survival": " 2 values",
     "Ratings": " 3 values",
     "Pairs of sentences": "texts",
@@ -65,6 +66,7 @@ def _files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tables = {
         "reviews": {"review": texts, "mood": HIGH, "author": ROW // 20},
         "scores": {"review": texts, "score": 1 / (1 + np.exp(-X[:, 0]))},
+        "traffic": {"time": pandas.date_range("2024", periods=400, freq="h"), "cars": ROW % 24 + X[:, 0]},
         "tags": {**inputs, "tags": np.where(HIGH, "dog|cat", "dog")},
         "survival": {**inputs, "time": 365 * np.exp(X[:, 0]), "event": (ROW % 5 > 0) * 1},
         "labels": {"id": ROW, "label": ROW % 2},

@@ -474,3 +474,30 @@ def test_series_of_several_places_are_divided_by_date(r):
     a, b = r.normal(size=(2, N)).cumsum(axis=1)
     days = np.tile(pd.date_range("2020-01-01", periods=N // 6), 6)
     settle({"day": days, "a": a, "b": b, "label": np.arange(N) // 17 % 2}, "time", "--latest day")
+
+
+def test_columns_of_classes_in_a_wide_table_without_a_header(r):
+    np.savetxt("wide.csv", np.c_[r.normal(size=(N, 40)), np.eye(10)[r.integers(0, 10, N)]], "%g", ",")
+    assert "is one of 10 columns" in findings("wide.csv", "--label 'column 50'")[0].evidence
+
+
+def test_amounts_that_are_far_apart(r):
+    hours = np.r_[r.choice([1, 2, 3, 4, 8], N - 8), 16:136:15]
+    settle(plain(r, label=r.permutation(hours)), "labels", "--predict quantity")
+
+
+def test_an_id_that_recurs(r):
+    settle(plain(r, ID=r.integers(0, 36, N)), "persons", "--user ID")
+
+
+def test_persons_who_recorded_equal_blocks(r):
+    voice = np.arange(N) // 30
+    sounds = {name: r.normal(size=20)[voice] + r.normal(size=N) for name in "abcde"}
+    settle(plain(r, **sounds, n=voice), "persons", "--user n")
+
+
+def test_a_daily_rhythm_that_no_input_has(r):
+    times = pd.date_range("2024", periods=N, freq="h")
+    rows = plain(r, time=times, label=times.hour + r.normal(size=N))
+    assert [it.evidence[:16] for it in findings(rows, "--latest time")] == ["the hour of time"]
+    assert findings(rows.assign(hour=times.strftime("hour %H")), "--latest time") == ()
