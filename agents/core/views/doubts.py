@@ -44,7 +44,7 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
         view.started.config.training.learning_rate_decay < 1
     )
     losses = [it.updated.loss or 0 for at, it in view.evaluations.items() if last.round - 3 <= at <= last.round]
-    is_falling = last.updated.accuracy < 1 and losses[-1] > 0 and losses == sorted(losses, reverse=True)
+    is_falling = last.updated.accuracy != 1 and losses[-1] > 0 and losses == sorted(losses, reverse=True)
     if is_falling and (fall := 1 - losses[-1] / losses[0]) > FALLING_LOSS:
         return f"the loss still fell by {fall:.0%} in the last 3 rounds; to learn more, try {longer}"
     if len(doubts) > len(view.started.findings):

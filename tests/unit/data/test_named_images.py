@@ -137,9 +137,9 @@ def test_a_table_with_labels_is_found_beside_images_without_labels(place: str, t
     sources = folder_sources(folder)
     (tmp_path / "other.csv").write_text("age,label\n30,a\n41,b\n")
     (tmp_path / "photos" / "broken.xlsx").write_bytes(b"PK\3\4")
-    assert table_of(sources, folder) is None
+    assert table_of([it.name for it in sources], folder) is None
     (tmp_path / place / "labels.csv").write_text("id,breed\n7,pug\n8,beagle\n")
-    assert table_of(sources, folder) == tmp_path / place / "labels.csv"
+    assert table_of([it.name for it in sources], folder) == tmp_path / place / "labels.csv"
     notes: list[str] = []
     read_source(folder, SourceOptions(), note=notes.append)
     assert notes == [

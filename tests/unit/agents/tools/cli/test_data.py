@@ -53,7 +53,7 @@ def test_who_has_other_classes_than_the_default_model_is_told_commands_that_run(
     for name in ("spoon", "fork", "knife", "cup"):
         save(picture(1), tmp_path / "the kitchen" / name / "1.jpg")
     result = run("prepare", tmp_path / "the kitchen", "-o", tmp_path / "out", "--held-out", 0.25)
-    coloured, _, build, again = (parsed(line) for line in result.stdout.splitlines() if line.startswith("  fedbus"))
+    coloured, _, build, again, _ = (parsed(line) for line in result.stdout.splitlines() if line.startswith("  fedbus"))
     assert (coloured["held_out"], coloured["for_new_model"], again["for_new_model"]) == ("0.25", True, False)
     assert build["labels"] == tmp_path / "out" / "users"
     assert (again["source"], again["held_out"], again["model"]) == (

@@ -36,7 +36,8 @@ def test_images_can_be_prepared_again_for_the_suggested_model(
     monkeypatch.chdir(tmp_path)
     save_photos()
     printed = run(f"fedbus data prepare 'my photos' -o data{options}")
-    *_, build, again = commands(printed)
+    *_, build, again = (line for line in commands(printed) if " demo " not in line)
+    assert ("fedbus demo --data data/users --artifacts vit-head" in printed) == ("--held-out" in options)
     # In place of the build, which needs torch and a model from the hub: the format and the classes of its result.
     words = shlex.split(build)
     model, dataset = (Path(words[words.index(option) + 1]) for option in ("-o", "--labels"))
