@@ -22,7 +22,7 @@ from fedbus.data.findings import Finding
 from fedbus.data.splits import MIN_USERS, ROW
 from fedbus.data.tables.content import PERSON_COLUMN, is_id, may_be_id
 
-_MIN_GROUPS, _MAX_GROUP_SHARE = 10, 0.15
+MIN_GROUPS, MAX_GROUP_SHARE = 10, 0.15
 """Unless its name says so, a column names persons only if it has this many values, and none has a larger share."""
 _ALIKE = 0.5
 """Examples are alike if their labels or inputs differ less than this times as much as those of other pairs."""
@@ -54,7 +54,7 @@ def _names_persons(survey: Survey, column: Column) -> bool:
         return False
     if 2 * counts.sum() < len(survey.sample) or content.distinct > 0.8 * content.filled:
         return False
-    if _is_named(column) or len(values) < _MIN_GROUPS or counts.max() > _MAX_GROUP_SHARE * counts.sum():
+    if _is_named(column) or len(values) < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * counts.sum():
         return _is_named(column)
     _, equal, unequal = column.neighbours
     same, has_ids = survey.explained(equal), is_id(column.name, content) or may_be_id(column.name, content)
@@ -66,8 +66,8 @@ def _names_persons(survey: Survey, column: Column) -> bool:
     # A category of a few values that decides the label is a leak instead.
     decides = same > 0.85 + 0.2 * next_ and (len(values) > 30 or distances[0] < _ALIKE)
     is_even = content.kind == "words" or has_ids or counts.std() < 0.8 * counts.mean()
-    limit = 0.85 if is_even and _of_most(distances) < 0.85 and _are_sessions(survey, column) else 0.4
-    return bool(decides or (is_even and len(equal) >= MIN_PAIRS and _of_most(distances) < limit))
+    distance = _of_most(distances) if is_even and len(equal) >= MIN_PAIRS else 1
+    return bool(decides or distance < 0.4 or (distance < 0.85 and _are_sessions(survey, column)))
 
 
 def _are_sessions(survey: Survey, column: Column) -> bool:
@@ -168,8 +168,8 @@ def _order_of(times: list[Column], neighbours: Indices, others: Indices) -> str:
 
 def _orders_examples(column: Column, rows: Indices) -> bool:
     """Return whether a column has dates, or numbers that the file is sorted by. Durations and hours of days are not."""
-    if column.distinct < _MIN_GROUPS or column.content.kind == "words" or column.is_date:
-        return column.is_date and column.distinct >= _MIN_GROUPS
+    if column.distinct < MIN_GROUPS or column.content.kind == "words" or column.is_date:
+        return column.is_date and column.distinct >= MIN_GROUPS
     values = column.values[rows]
     rising, falling = np.count_nonzero(values[1:] > values[:-1]), np.count_nonzero(values[1:] < values[:-1])
     is_cycle = column.tally[0][-1] in (11, 12, 23, 24, 31, 52, 53, 59, 365, 366)

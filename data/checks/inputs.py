@@ -89,12 +89,12 @@ def _is_category(column: Column) -> bool:
 def _factors(survey: Survey, inputs: Sequence[Column]) -> tuple[list[Column], str]:
     """Return the categories that follow from the class, such as an experiment's factors, and the evidence."""
     some, first = survey.sample, np.unique(survey.labels, return_index=True)[1]
+    if len(first) > len(some) / MIN_PAIRS:
+        return [], ""
     fixed = [
         it for it in inputs if it.distinct > 1 and (it.values[some] == it.values[first][survey.labels[some]]).all()
     ]
     combinations = {*zip(*(column.values[first].tolist() for column in fixed), strict=True)}
-    if len(first) > len(some) / MIN_PAIRS:
-        return [], ""
     if len(combinations) == len(first):
         return fixed, f"each class is one combination of {listed(column.name for column in fixed)}"
     # An honest trait such as feathers also follows from the class, but has only two values.

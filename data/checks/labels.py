@@ -24,19 +24,18 @@ _EVENT = re.compile(
 def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
     """Find at most one reason why the labels are not what a model takes them for."""
     classes, label, origin = survey.classes, survey.label, survey.origin
+    numbers = f"each of the {len(classes):,} numbers in {label} is a class, so a near miss counts as wrong"
     if len(classes) == 1 and classes[0]:
         advice = "add examples of other classes" + (", or choose another --label" if origin else "")
         yield finding("labels", f"all examples have the label {quoted(classes[0])}", advice)
     elif censored := _censoring(survey):
         yield censored
     elif survey.has_amounts:
-        evidence = f"each of the {len(classes):,} numbers in {label} is a class, so a near miss counts as wrong"
-        yield finding("labels", evidence, "if they are amounts, add", "--predict", "quantity")
+        yield finding("labels", numbers, "if they are amounts, add", "--predict", "quantity")
     elif survey.is_quantity:
         return
     elif not survey.schema and len(classes) > 10 and all(map(is_value, classes)) and _are_scores(survey):
-        evidence = f"each of the {len(classes):,} numbers in {label} is a class, so a near miss counts as wrong"
-        yield finding("labels", evidence, f"if they are scores, divide them into a few classes, as in {OTHER_DATA}")
+        yield finding("labels", numbers, f"if they are scores, divide them into a few classes, as in {OTHER_DATA}")
     elif combined := _combinations(classes):
         yield finding(
             "labels",

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
+from fedbus.data.checks.closeness import MAX_GROUP_SHARE, MIN_GROUPS
 from fedbus.data.checks.survey import MIN_PAIRS, Survey, adjacent, finding, numbered
 from fedbus.data.findings import Finding
 from fedbus.data.tables.content import ID, UNIQUE_WORDS
@@ -52,7 +53,8 @@ def _shared(survey: Survey, names: Sequence[str], pattern: re.Pattern[str]) -> f
     groups = numbered([it[1] if (it := pattern.match(name, 0, _MAX_NAME)) else name for name in names])[0]
     counts, held = np.bincount(groups), survey.held[survey.sample]
     # Many names begin with their class.
-    if len(counts) < max(10, 0 if survey.is_quantity else 2 * len(survey.classes)) or counts.max() > 0.15 * len(names):
+    fewest = max(MIN_GROUPS, 0 if survey.is_quantity else 2 * len(survey.classes))
+    if len(counts) < fewest or counts.max() > MAX_GROUP_SHARE * len(names):
         return 0
     places = adjacent(np.argsort(groups, kind="stable"))
     pairs = survey.sample[places[groups[places[:, 0]] == groups[places[:, 1]]]]

@@ -37,7 +37,6 @@ _IMAGE_WORDS = "images?|imgs?|pictures?|pics?|photos?|jpe?g|png|tiff?|files?|dat
 _VERSION_WORDS = (
     f"{_IMAGE_WORDS}|masks?|seg|segmentations?|annotations?|labels?|ground|truth|groundtruth|gt|contours?|overlays?|heatmaps?|"
     "originals?|raw|processed|preprocessed|edited|cropped|crops?|resized|augmented|aug|augmentation|enhanced|thumbnails?|"
-    "orig|rotated|flipped|mirrored|"
     "thumbs?|rgb|ir|infrared|depth|gr[ae]y|colou?r|left|right|front|back|before|after|day|night|indoor|outdoor"
 )
 """Words of names that several folders have if they contain different versions or views of the same things."""

@@ -213,9 +213,7 @@ def _image_parts(
             folder, leave_out=leave_out, classes_from=options.classes_from, without=options.without, note=note
         )
     except QuestionError:
-        # Boxes beside their images do not explain the levels of folders.
-        if not any(path.with_suffix(ending).exists() for path in boxes for ending in (".jpg", ".png")):
-            _check_boxes(folder, boxes, (), note)
+        _check_boxes(folder, boxes, (), note)
         raise
     labels = {image.label for image in images} - {None}
     # In VOC, the folders have the photos and their masks.

@@ -26,7 +26,7 @@ def with_users_of_files(images: Sequence[ImageSource], pattern: str) -> list[Ima
 
 
 def _users_in(names: Sequence[str], pattern: str) -> list[str]:
-    """Return the first group of each match. A name that does not match is a user of its own."""
+    """Return the user in each name: the pattern's first group, or the whole name if the pattern does not match."""
     matches = [*map(user_pattern(pattern).match, names)]
     users = [match and match[min(1, match.re.groups)] for match in matches]
     if names and not any(users):
