@@ -170,7 +170,7 @@ $(VENV)/installed: pyproject.toml constraints.txt .ci/requirements.py | $(VENV)/
 
 $(VENV)/installed-dev: $(VENV)/installed
 	@echo "Installing test tools and torch into $(VENV); that takes some minutes ..."
-	$(call install,arrow dev docs export mlflow otel parquet tensorboard wandb)
+	$(call install,arrow cluster dev docs export mlflow otel parquet tensorboard wandb)
 	@touch $@
 
 # Python compiles modules at their first import. Each worker of pytest would do that at the same time.

@@ -209,6 +209,7 @@ def sweep(
     data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     workers: int | None = None,
+    cluster: object = None,
     watch: Watch | None = None,
     **settings: Any,
 ) -> Sweep:
@@ -227,6 +228,7 @@ def sweep(
         data: The users' data, as for ``Fedbus.start``.
         model: The model to train, as for ``Fedbus.start``.
         workers: Largest number of worker processes. By default, there is one for each core.
+        cluster: A Dask cluster that simulates the runs, as for ``fedbus.simulate``.
         watch: Called with a line about each run that ends, for instance ``print``.
         settings: Settings of all runs, and ``grid``, ``runs``, ``seeds``, ``rows`` and ``columns`` as in a sweep file.
             ``devices``, ``together``, ``engine`` and ``device`` are those of ``fedbus.simulate``.
@@ -245,7 +247,7 @@ def sweep(
         content = _shared(settings, data, model) if config is None else _with_names(config)
         planned = sweep_of(with_changes(content, changes), Path(), short=short, preparer=preparer)
     measure = choose_measure(planned.measures, [planned.runs], watch or _ignore)
-    progress = simulate_all(planned.runs_by_seed, out, workers, watch)
+    progress = simulate_all(planned.runs_by_seed, out, workers, watch, cluster=cluster)
     return Sweep(SweepResults(planned, progress.scores, measure), progress.problems_by_name)
 
 
@@ -262,6 +264,7 @@ def compare(
     data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     workers: int | None = None,
+    cluster: object = None,
     watch: Watch | None = None,
     **settings: Any,
 ) -> Comparison:
@@ -286,6 +289,7 @@ def compare(
         data: The users' data, as for ``Fedbus.start``.
         model: The model to train, as for ``Fedbus.start``.
         workers: Largest number of worker processes. By default, there is one for each core.
+        cluster: A Dask cluster that simulates the runs, as for ``fedbus.simulate``.
         watch: Called with a line about each run that ends, for instance ``print``.
         settings: Settings of both methods, also ``devices``, ``together``, ``engine`` and ``device``.
 
@@ -305,7 +309,7 @@ def compare(
         central=central,
         listener=PreparationListener(watch or _ignore),
     )
-    progress = simulate_all(planned.runs, out, workers, watch, planned.earlier_folders)
+    progress = simulate_all(planned.runs, out, workers, watch, planned.earlier_folders, cluster)
     result = replace(planned, scores=progress.scores, detect=detect)
     if not result.pairs:
         raise RunFailedError("; a run failed: ".join([result.why_no_pairs, *progress.problems.values()][:2]))
@@ -323,6 +327,7 @@ def cross_validate(
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     out: str | os.PathLike[str] | None = None,
     workers: int | None = None,
+    cluster: object = None,
     watch: Watch | None = None,
     **settings: Any,
 ) -> CrossValidation:
@@ -340,6 +345,7 @@ def cross_validate(
         model: The model to train, as for ``Fedbus.start``.
         out: Folder for the recordings. Runs that it has are not simulated again.
         workers: Largest number of worker processes. By default, there is one for each core.
+        cluster: A Dask cluster that simulates the runs, as for ``fedbus.simulate``.
         watch: Called with a line about each run that ends, for instance ``print``.
         settings: Settings of all runs, also ``together``, ``engine`` and ``device``.
 
@@ -354,7 +360,7 @@ def cross_validate(
     with prepared_run(config, settings, data, model) as file, temporary_folder("folds") as folder:
         planned = plan_folds(file, folds, folder, speed=speed, central=central)
         choose_measure(wanted or [FINAL], [runs_of(planned)], watch or _ignore)
-        progress = simulate_all(runs_of(planned), out, workers, watch)
+        progress = simulate_all(runs_of(planned), out, workers, watch, cluster=cluster)
     return CrossValidation(FoldResults(planned, progress.scores, wanted), progress.problems_by_name)
 
 
@@ -364,6 +370,7 @@ def simulate_all(
     workers: int | None,
     watch: Watch | None,
     earlier: Sequence[Path] = (),
+    cluster: object = None,
 ) -> ExperimentProgress:
     """Simulate the runs, and return their scores and problems. Recordings in ``out`` or ``earlier`` are reused.
 
@@ -374,7 +381,7 @@ def simulate_all(
     log_doubts(findings_of(runs))
     progress = ExperimentProgress(runs)
     with temporary_folder("experiment") if out is None else nullcontext(Path(out)) as folder:
-        for step in simulate_runs(runs, RunRecordings(folder / RUNS, *earlier), workers):
+        for step in simulate_runs(runs, RunRecordings(folder / RUNS, *earlier), workers, cluster=cluster):
             progress.apply(step)
             if watch is not None and isinstance(step, RunDone):
                 watch(progress.line(step))

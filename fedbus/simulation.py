@@ -119,6 +119,7 @@ def simulate(
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     sites: Mapping[str, str | os.PathLike[str]] | None = None,
     workers: int | None = None,
+    cluster: object = None,
     devices: str | Fleet | None = None,
     together: bool = False,
     engine: str | None = None,
@@ -149,6 +150,7 @@ def simulate(
         sites: The data of each site by its name, to rehearse a run at sites. Add ``like``, ``code`` or both, as for
             ``Fedbus.start``. The sites take turns, and ``python`` is their interpreter too.
         workers: Largest number of worker processes. By default, there is one for each core.
+        cluster: A Dask cluster whose workers train the users: the address of its scheduler, a cluster or a client.
         devices: The users' devices, which decide in virtual time which updates are late or lost: a name such as
             ``"phones"``, with settings as in ``"phones,slow=0.2"``, or a file. By default, no update is late or lost.
         together: Train many users in one call. That is faster for small models, but the last digits of the model
@@ -187,6 +189,7 @@ def simulate(
 
     options = SimulationOptions(
         workers=workers,
+        cluster=cluster,
         devices=devices,
         together=together,
         engine=engine,

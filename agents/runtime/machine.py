@@ -13,6 +13,9 @@ from pathlib import Path
 from typing import Literal
 from urllib.parse import urlsplit
 
+ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"), "1")
+"""Environment in which numerical libraries use one core, because each core has its own worker."""
+
 
 def available_cores() -> int:
     """Return the number of cores that this process may use."""

@@ -50,11 +50,18 @@ async def pooled_evaluation(
         details = await put_document(objects, details_of(classes, before, after))
         event = evaluation_of(run, number, model, before, after, details, best_by=config.best_by, classes=classes)
         return event.model_copy(update={"users": users})
-    score = updated.score()
+    return evaluation_of_means(started, number, model, base, updated, users)
+
+
+def evaluation_of_means(
+    started: RunStarted, number: int, model: str, base: PooledSums, updated: PooledSums, users: tuple[str, ...] = ()
+) -> ModelEvaluated:
+    """Return the evaluation of a round from the means that own code has reported, at these sites or in a simulation."""
+    config, score = started.config, updated.score()
     # The code of a language model reports no accuracy. A target has to keep its measure.
     uses_loss = config.criterion.value(score) is None and score.loss is not None and config.stop_at is None
     return ModelEvaluated(
-        run=run,
+        run=started.run,
         round=number,
         model=model,
         images=updated.examples,
@@ -62,6 +69,7 @@ async def pooled_evaluation(
         updated=score,
         best_by="loss" if uses_loss else config.best_by,
         users=users,
+        by_code=not users,
     )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
+import functools
 import hashlib
 import logging
 import os
@@ -87,6 +88,23 @@ def sha256_of(path: Path) -> str:
     """Return the SHA-256 of a file in hex. The file is read in blocks, so it may be larger than memory."""
     with path.open("rb") as stream:
         return hashlib.file_digest(stream, "sha256").hexdigest()
+
+
+def cached_sha256_of(path: Path) -> str:
+    """Return the SHA-256 of a file. It is computed again only if the file's time or size has changed."""
+    changed = path.stat()
+    return _cached_digest(path.absolute(), changed.st_mtime_ns, changed.st_size)
+
+
+@functools.lru_cache(maxsize=1 << 18)
+def _cached_digest(path: Path, changed_ns: int, size: int) -> str:
+    return sha256_of(path)
+
+
+def files_below(folder: Path) -> dict[str, Path]:
+    """Return all files below a folder by their sorted relative names, also those behind links."""
+    paths = (Path(parent, name) for parent, _, names in os.walk(folder, followlinks=True) for name in names)
+    return {path.relative_to(folder).as_posix(): path for path in sorted(paths) if path.is_file()}
 
 
 def try_lock(handle: int, *, byte: int | None = None, required: bool = False) -> bool:

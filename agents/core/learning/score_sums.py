@@ -9,6 +9,7 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -70,7 +71,7 @@ class _Total:
         self.examples = 0
         self._sums: dict[str, float] = {}
         self._cells = Counter[tuple[int, int]]()
-        self._bins = defaultdict[int, NDArray[np.float64]](lambda: np.zeros((2, BINS)))
+        self._bins = defaultdict[int, NDArray[np.float64]](partial(np.zeros, (2, BINS)))
 
     def add(self, part: ScoreSums) -> None:
         names = [name for name in part.means if not self.examples or name in self._sums]

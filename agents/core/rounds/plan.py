@@ -243,7 +243,8 @@ class RunState:
         """Read the users from the run's dataset, without validating the run's settings."""
         self.users = tuple(user.user for user in dataset.users)
         self._holders = {user.user: user.holder for user in dataset.users if user.holder is not None}
-        if self._has_places:
+        if self._has_places or (not self._real and dataset.held_out is None):
+            # Visitors, and simulated users whose own code reads their data, are not named in the config.
             self._real = dict.fromkeys(self.users, "")
         self.states.begin(dataset.states)
 
@@ -343,7 +344,7 @@ class RunState:
         if progress.closed or progress.started is None or (planned and len(progress.assigned) >= planned.users):
             return None
         if self._busy is not None and not self._is_labelled:
-            self._is_labelled = all(user in self.labelled for user in self.users)
+            self._is_labelled = all(user in self.labelled or user in self._real for user in self.users)
             if not self._is_labelled:
                 return None
         picked = self.picked(number, progress.started.fraction)

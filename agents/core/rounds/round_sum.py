@@ -140,7 +140,7 @@ class RoundSum:
         return self._accumulator.total
 
     def merge(self, updates: Sequence[PendingUpdate], total: Buffer) -> None:
-        """Add the partial sum ``total`` of these updates, none of which was added yet. The round must be closed.
+        """Add the partial sum ``total`` of these updates, none of which was added yet. Their limits must be final.
 
         Raises:
             FedbusError: ``total`` is not a valid partial sum; nothing was added.
@@ -148,7 +148,7 @@ class RoundSum:
         bound, accumulator = self._plan.largest_value, self._ready_accumulator()
         assert isinstance(accumulator, RunningMean)
         assert bound is not None
-        assert self._state.closed is not None
+        assert self._state.closed is not None or self._config.clip_to_median is None
         assert not any(map(self.has, updates))
         accumulator.merge(total, [pending.weight for pending in updates], bound)
         self.added |= {pending.sequence: self.limit.of(pending) for pending in updates}

@@ -1,4 +1,4 @@
-"""Name the settings that cannot work in a run at sites, or that the sites' own code would ignore."""
+"""Name the settings that cannot work in a run at sites, or that own code would ignore."""
 
 from __future__ import annotations
 
@@ -12,10 +12,13 @@ from fedbus.artifacts.task_type_names import OWN_CODE
 
 def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
     """Yield the reason and the remedy for each such setting."""
+    if config.code_digest:
+        yield from _code_conflicts(config)
+    elif config.params:
+        yield "`params` passes values to own code, and the run has none", "add `sources.code`"
     if not config.sites:
-        for name in ("params", "skip_alone", "code_digest"):
-            if getattr(config, name):
-                yield f"`{name}` is only for runs at sites", "add `sites`, or leave it out"
+        if config.skip_alone:
+            yield "`skip_alone` is only for runs at sites", "add `sites`, or leave it out"
         return
     training, quorum, labelling = config.training, config.quorum, config.labelling
     waits, simulated = "a round waits for every connected site", "it is an experiment with simulated users"
@@ -35,10 +38,6 @@ def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
     ):
         if is_set:
             yield f"a run at sites cannot have {key}: {why}", "leave it out"
-    if config.code_digest:
-        yield from _code_conflicts(config)
-    elif config.params:
-        yield "`params` passes values to the sites' own code, and the run has none", "add `sources.code`"
 
 
 def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
@@ -53,8 +52,8 @@ def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
         "`training.proximal`": training.proximal,
     }.items():
         if is_set:
-            yield f"the sites' own code would ignore {key}", "apply it in the code, and pass its value with `params`"
+            yield f"own code would ignore {key}", "apply it in the code, and pass its value with `params`"
     if config.strategy == FEDNOVA or (config.kind == OWN_CODE and config.strategy == Whitened.NAME):
-        yield f"`strategy={config.strategy}` has to know how sites train, and own code hides it", "use another one"
+        yield f"`strategy={config.strategy}` has to know how users train, and own code hides it", "use another one"
     if config.kind == OWN_CODE and config.criterion.class_name:
         yield f"`best_by={config.best_by}` needs counts by class, and own code reports means", "omit the class"

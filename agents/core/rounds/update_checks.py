@@ -82,7 +82,7 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
         UpdateRefusedError: ``metrics``.
     """
     config, labels = expected.config, expected.labels
-    if config.has_real_users and not labels:
+    if (config.has_real_users or config.code_digest) and not labels:
         most = config.images_per_user if config.visitors else MAX_WEIGHT
         if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= most:
             raise UpdateRefusedError("metrics", f"a real user has 1 to {most} own examples, and no predictions")

@@ -564,12 +564,13 @@ class ModelEvaluated(RoundPayload):
     users: Annotated[tuple[Name, ...], Field(max_length=MAX_SITES)] = optional(
         (), "the real users whose scores are pooled; only evaluations with the same ones are comparable"
     )
+    by_code: bool = optional(False, "true if the own code of a simulation has computed the scores")
 
     @model_validator(mode="after")
     def _is_complete(self) -> Self:
         needed = (self.details, self.base.accuracy, self.base.loss, self.updated.accuracy, self.updated.loss)
-        if not self.users and None in needed:
-            raise ValueError("only the own code of real users can leave out details, accuracy or loss")
+        if not (self.users or self.by_code) and None in needed:
+            raise ValueError("only own code can leave out details, accuracy or loss")
         return self
 
 

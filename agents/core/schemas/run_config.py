@@ -538,17 +538,17 @@ class RunConfig(Frozen):
     )
     code_digest: Sha256 | None = setting(
         None,
-        "SHA-256 of the code with which the sites train. A site with other code refuses the run.",
-        group="Sites",
+        "SHA-256 of the code that trains. A site with other code refuses the run.",
+        group="Own code",
         why_no_option="the file of the code determines it",
     )
     params: dict[str, bool | int | float | str] = setting(
         {},
-        "Values for the sites' own code, which gets them as task.params.",
+        "Values for own code, which gets them as task.params.",
         max_length=64,
         option="--param",
         metavar="NAME=VALUE",
-        group="Sites",
+        group="Own code",
         why_no_form=_NEEDS_FILES,
     )
     skip_alone: bool = setting(

@@ -21,6 +21,7 @@ from pydantic import Field
 Group = Literal[
     "Run",
     "Data and model",
+    "Own code",
     "Sites",
     "Visitors",
     "Labels",

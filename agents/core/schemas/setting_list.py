@@ -25,12 +25,12 @@ Settings = Mapping[str, Any]
 """Settings as in a run file, with tables in tables."""
 GROUPS: tuple[Group, ...] = get_args(Group)
 SITE_SOURCES = ("like", "code", "initial", "python")
-"""The sources that only a run at sites has. Python takes them as arguments too."""
+"""The sources that only a run at sites or with own code has. Python takes them as arguments too."""
 _NO_PATHS = "the dashboard must not open paths on the gateway's machine"
 
 
-def _site_source(help: str) -> Any:
-    return setting(None, help, group="Sites", metavar="FILE", why_no_form=_NO_PATHS)
+def _file(help: str, group: Group = "Own code") -> Any:
+    return setting(None, help, group=group, metavar="FILE", why_no_form=_NO_PATHS)
 
 
 class SourcesSpec(Frozen):
@@ -78,10 +78,10 @@ class SourcesSpec(Frozen):
         metavar="SITE.json",
         why_no_form=_NO_PATHS,
     )
-    like: Path | None = _site_source("Schema of the data of sites or visitors. fedbus site schema writes one.")
-    code: Path | None = _site_source("The sites' own code: a Python file, or flower:FOLDER. Each site has a copy.")
-    initial: Path | None = _site_source("File with the first model of own code, in place of its function initial.")
-    python: Path | None = _site_source("Interpreter that calls the code's function initial, if not that of fedbus.")
+    like: Path | None = _file("Schema of the data of sites or visitors. fedbus site schema writes one.", "Sites")
+    code: Path | None = _file("Own code that trains: a Python file, or flower:FOLDER. Each site needs a copy.")
+    initial: Path | None = _file("File with the first model of own code, in place of its function initial.")
+    python: Path | None = _file("Interpreter that calls the code here, if not that of fedbus.")
     classes: tuple[str, ...] = setting(
         (),
         "With visitors: classes for a new head of the pretrained model, which can also be a text encoder. Give names "

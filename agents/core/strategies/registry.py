@@ -102,16 +102,16 @@ def create_strategy(name: str, settings: Mapping[str, object]) -> AnyStrategy:
         ) from None
 
 
-def name_of(strategy_class: type[AnyStrategy]) -> str:
+def name_of(strategy_class: type[AnyStrategy], name: str = "") -> str:
     """Return the name ``module:Class`` of a class, and let ``create_strategy`` use the class in this process.
 
     ``FEDBUS_STRATEGIES`` need not list it, because the program has its code already. If several classes have the same
-    name, such as a cell of a notebook that ran twice, the last one counts.
+    name, such as a cell of a notebook that ran twice, the last one counts. ``name`` is what another process calls it.
 
     Raises:
         UnknownStrategyError: the class is not a valid strategy.
     """
-    name = f"{strategy_class.__module__}:{strategy_class.__name__}"
+    name = name or f"{strategy_class.__module__}:{strategy_class.__name__}"
     _check_class(name, strategy_class)
     _GIVEN_CLASSES[name] = strategy_class
     return name

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import zipfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +15,7 @@ from safetensors.numpy import load_file
 
 from fedbus.agents.runtime.own_code.child.task import WrongResult, first_model
 from fedbus.agents.runtime.own_code.process import CodeProcess
-from fedbus.agents.runtime.own_code.source import OwnCodeError, read_source
+from fedbus.agents.runtime.own_code.source import OwnCodeError, Source, read_source
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.manifest import MANIFEST_NAME, MAX_NAME_LENGTH, TRAINABLE, ArtifactFile
 from fedbus.bus.process.files import sha256_of
@@ -28,11 +28,6 @@ _FILES = (
 def code_digest(code: str) -> str:
     """Return the SHA-256 of a file or of ``flower:FOLDER``. Line ends make no difference."""
     return read_source(code).digest
-
-
-def code_functions(code: str) -> frozenset[str]:
-    """Return the functions that fedbus would call. A Flower app counts as ``load``, ``train`` and ``evaluate``."""
-    return read_source(code).functions
 
 
 def write_initial(
@@ -48,13 +43,25 @@ def write_initial(
         raise OwnCodeError(f"{code} has no function initial, so the run needs --initial FILE", hint=_FILES)
     if initial is not None and not initial.is_file():
         raise OwnCodeError(f"{initial} is not a file", hint=_FILES)
+    with contextlib.ExitStack() as stack:
+
+        def start() -> CodeProcess:
+            process = stack.enter_context(contextlib.closing(CodeProcess(source, python)))
+            if initial is None:
+                process.import_code(seed=seed, params=dict(params))
+            return process
+
+        return write_model(source, folder, initial, seed, start)
+
+
+def write_model(
+    source: Source, folder: Path, initial: Path | None, seed: int, start: Callable[[], CodeProcess]
+) -> CodeManifest:
+    """Do the same as ``write_initial``. ``start`` returns the code's process, which a file of arrays does not need."""
     if initial is not None and initial.suffix in (".npz", ".safetensors"):
         model = _read_arrays(initial)
     else:
-        with contextlib.closing(CodeProcess(source, python)) as process:
-            if initial is None:
-                process.import_code(seed=seed, params=dict(params))
-            model = _read_state_dict(initial, process) if initial else process.call("initial", seed=seed)
+        model = _read_state_dict(initial, start()) if initial else start().call("initial", seed=seed)
     tensors, count = [], 0
     for name, shape in model["shapes"].items():
         tensors.append(CodeTensor(name=name, shape=tuple(shape), offset=count, dtype=model["dtypes"][name]))

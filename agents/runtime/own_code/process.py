@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -40,7 +40,7 @@ serve(int(sys.argv.pop()))
 class CodeProcess:
     """A child process for one thread at a time. A call that fails ends it."""
 
-    def __init__(self, source: Source, python: Path | None) -> None:
+    def __init__(self, source: Source, python: Path | None, environment: Mapping[str, str] | None = None) -> None:
         # A virtual environment's interpreter is a link, whose target does not know the environment.
         self._source, self._python = source, os.path.expanduser(python or sys.executable)
         inherited = {
@@ -61,7 +61,7 @@ class CodeProcess:
                     stdin=subprocess.DEVNULL,
                     stdout=2,
                     pass_fds=[theirs.fileno()],
-                    env={"PYTHONHASHSEED": "0", **inherited, "FLWR_TELEMETRY_ENABLED": "0"},
+                    env={"PYTHONHASHSEED": "0", **inherited, **(environment or {}), "FLWR_TELEMETRY_ENABLED": "0"},
                     process_group=guard.pid,
                 )
             except OSError as error:
@@ -78,10 +78,10 @@ class CodeProcess:
 
     def import_code(self, check: Callable[[], None] = lambda: None, **run: Any) -> None:
         """Import the code. ``run`` has the values that all later requests share."""
-        source = self._source
-        sources = {str(source.folder / name): content.decode("latin-1") for name, content in source.files.items()}
+        source, folder = self._source, self._source.folder.absolute()
+        sources = {str(folder / name): content.decode("latin-1") for name, content in source.files.items()}
         run = {"shapes": {}, "app": source.app, "config": source.config, **run}
-        self.call("import", check, folder=str(source.folder), sources=sources, **run)
+        self.call("import", check, folder=str(folder), sources=sources, **run)
 
     def call(
         self, name: str, check: Callable[[], None] = lambda: None, limit_s: float = TIME_LIMIT_S, **request: Any

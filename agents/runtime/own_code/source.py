@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import ast
+import contextlib
+import functools
 import hashlib
 import json
 import os
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from importlib.util import resolve_name
 from pathlib import Path
 from typing import Any
 
@@ -70,6 +73,37 @@ def read_source(code: str) -> Source:
     if "train" not in functions:
         raise OwnCodeError(f"{code} has no function train(parameters, task)")
     return Source(path.name, path.parent, {path.name: content}, hashlib.sha256(content).hexdigest(), functions)
+
+
+def with_imports(source: Source) -> Source:
+    """Return the code with the modules that it imports from its folder, also indirectly. Its digest stays."""
+    files, waiting = dict(source.files), [] if source.app else [*source.files]
+    while waiting:
+        importer = waiting.pop()
+        for module in sorted(imports_in(files[importer], ".".join(Path(importer).parts[:-1]))):
+            path = Path(*module.split("."))
+            for name in (f"{path}.py", *(f"{package}/__init__.py" for package in (path, *path.parents[:-1]))):
+                if name not in files and (source.folder / name).is_file():
+                    files[name] = _read(source.folder / name)
+                    waiting.append(name)
+    return replace(source, files=files)
+
+
+@functools.lru_cache(maxsize=256)
+def imports_in(source: str | bytes, parent: str) -> frozenset[str]:
+    """Return the names of all modules that a source in the package ``parent`` may import."""
+    names = set[str]()
+    # The file of a module can have become invalid since it was loaded.
+    with contextlib.suppress(SyntaxError, ValueError):
+        for node in ast.walk(ast.parse(source)):
+            if isinstance(node, ast.Import):
+                names |= {alias.name for alias in node.names}
+            elif isinstance(node, ast.ImportFrom):
+                # A module that also runs as a script may try a relative import, which then fails.
+                with contextlib.suppress(ImportError):
+                    name = resolve_name("." * node.level + (node.module or ""), parent)
+                    names |= {name, *(f"{name}.{alias.name}" for alias in node.names)}
+    return frozenset(names)
 
 
 def _read(path: Path) -> bytes:

@@ -115,6 +115,8 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -
     if not config.sites:
         if changes.get("sites"):
             raise RunFileError(f"{started.run} has its examples on the server", hint="leave `sites` out")
+        if changes.get("sources", {}).keys() & {"code", "initial", "python"}:
+            raise RunFileError(f"{started.run} has no own code", hint="start a new run with `sources.code`")
         return changes
     sources = {**changes.pop("sources", {}), **{name: changes.pop(name) for name in SITE_SOURCES if name in changes}}
     if config.code_digest and "code" in sources:
@@ -131,6 +133,11 @@ def check_on_server(started: RunStarted) -> None:
         raise DataAtSitesError(
             f"the examples and states of {started.run} stay at its {'sites' if started.config.sites else 'visitors'}",
             hint=f"continue there: fedbus run start --from {started.run}",
+        )
+    if started.config.code_digest:
+        raise RunFileError(
+            f"{started.run} was simulated with own code, which no recording contains",
+            hint="continue from its exported model: fedbus simulate --code FILE --initial model.safetensors",
         )
 
 

@@ -18,30 +18,40 @@ from pydantic import ValidationError
 from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, patched_examples, select_hostile, with_patch
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.rounds.running_statistics import batch_norms_of
-from fedbus.agents.core.rounds.settings import check_criterion, check_methods, check_settings, depends_on_model
+from fedbus.agents.core.rounds.settings import (
+    SettingsConflictError,
+    check_criterion,
+    check_methods,
+    check_settings,
+    depends_on_model,
+)
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema
 from fedbus.agents.runtime.run_control.run_sources import (
     AnySources,
     DataForModel,
-    ReadSources,
+    ReadData,
     RunObjects,
     RunSources,
     SiteSources,
     StoredSources,
+    read_data,
     read_sources,
     user_name,
 )
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
+from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
 from fedbus.bus.objects.store import SHORT_BYTES
+from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.tokens import holder_of
@@ -70,6 +80,8 @@ async def start_run(
             another run of this name exists.
     """
     check_settings(config)
+    if config.code_digest and not (config.sites or simulated):
+        raise SettingsConflictError("`code_digest` is only for runs at sites and simulations", hint="add `sites`")
     if isinstance(sources, StoredSources):
         stored = sources
     elif isinstance(sources, RunObjects):
@@ -78,6 +90,8 @@ async def start_run(
         stored = await _put_data_for_model(bus, config, sources)
     elif isinstance(sources, SiteSources):
         stored = await _put_site_sources(bus, config, sources)
+    elif sources.code and config.kind == OWN_CODE:
+        stored = await _put_for_code(bus, config, sources, sources.code)
     else:
         stored = await put_sources(bus, config, sources)
     return await publish_start(bus, run, config, stored, simulated)
@@ -177,6 +191,22 @@ async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> 
     )
 
 
+async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, code: OwnCode) -> StoredSources:
+    """Store the first model of own code, and the data unless the code reads them."""
+    read = None if code.data else read_data(config, sources, None, knows_classes=True)
+    with temporary_folder("model") as folder:
+        manifest = code.write_initial(config, folder)
+        check_protected_start(config, manifest.trainable_count)
+        model = await put_artifacts(bus, manifest, folder), manifest.files[TRAINABLE].ref
+    if read:
+        dataset = await _put_dataset(bus, read, sources.partition)
+        return StoredSources(dataset, *model, sources.partition, findings=read.findings)
+    users = tuple(UserShard(user=name, shard=None) for name in code.data if name not in code.unseen)
+    return StoredSources(
+        await put_document(bus.objects, RunDataset(classes=(), users=users, held_out=None)), *model, None
+    )
+
+
 async def put_artifacts(bus: EventBus, manifest: ArtifactManifest | CodeManifest, folder: Path) -> Ref:
     """Store the files of a model, and its manifest, whose reference it returns."""
     for file in manifest.files.values():
@@ -221,7 +251,7 @@ async def publish_start(
     return started
 
 
-async def _put_dataset(bus: EventBus, read: ReadSources, partition: str) -> Ref:
+async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
     users, owned, held_out = read.users, read.owned, read.held_out
     names = [user_name(index, len(owned)) for index in range(len(owned))]
 

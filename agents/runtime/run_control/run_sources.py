@@ -17,6 +17,7 @@ from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.core.schemas.setting_list import SourcesSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.location import read_site
+from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.data_checks import (
     DataMismatchError,
     check_classes_trained,
@@ -44,6 +45,7 @@ class RunSources:
             prepare`` writes it.
         partition: scheme that assigns examples to users, such as ``in-order`` or ``iid``.
         sites: files ``site.json`` of edge sites, whose users also take part. ``RunConfig.users`` includes them.
+        code: own code, with which a simulation trains. If it has a model, ``artifacts`` has no meaning.
     """
 
     artifacts: Path = DEFAULT_ARTIFACTS
@@ -51,6 +53,13 @@ class RunSources:
     held_out: Path | None = None
     partition: str = SourcesSpec().partition
     sites: tuple[Path, ...] = ()
+
+    code: OwnCode | None = None
+
+    @property
+    def datasets(self) -> tuple[Path, ...]:
+        """The datasets of the users and of the evaluation, or none if own code reads the data."""
+        return () if self.code and self.code.data else (self.users, self.evaluated_on)
 
     @property
     def evaluated_on(self) -> Path:
@@ -117,18 +126,24 @@ class StoredSources:
 
 
 @dataclass(frozen=True)
-class ReadSources:
-    """A run's data and the manifest of its model, after the check that they match.
+class ReadData:
+    """A run's data.
 
     ``owned`` are the indices of each simulated user's examples. ``at_sites`` are the users of edge sites.
     """
 
-    manifest: ArtifactManifest
     users: Dataset
     held_out: Dataset
     owned: Sequence[Sequence[int]]
     at_sites: tuple[UserShard, ...] = ()
     findings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadSources(ReadData):
+    """A run's data and the manifest of its model, after the check that they match."""
+
+    manifest: ArtifactManifest
 
 
 def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None = None) -> ReadSources:
@@ -141,11 +156,6 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
         raise DataMismatchError("a run at sites has no data on the server", hint="use `sources.like` or `sources.code`")
     if config.visitors:
         raise DataMismatchError("a run with visitors has no data on the server", hint="leave `sources.data` out")
-    if config.users > MAX_USERS:
-        raise DataMismatchError(
-            f"a run has at most {MAX_USERS:,} users with examples, not {config.users:,}",
-            hint="simulate more of them with a function that has its own data: fedbus.simulate(…, own_data=True)",
-        )
     # Such a model, and one with its original head, may know classes that these users do not have.
     knows_classes = manifest is not None
     if manifest is None:
@@ -155,6 +165,18 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
         raise DataMismatchError(f"{sources.artifacts} is for the task type {manifest.kind}, not {config.kind}")
     check_protected_start(config, manifest.trainable_count, has_sites=bool(sources.sites))
     check_methods(config, manifest)
+    return ReadSources(manifest=manifest, **vars(read_data(config, sources, manifest, knows_classes=knows_classes)))
+
+
+def read_data(
+    config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None, *, knows_classes: bool
+) -> ReadData:
+    """Read and partition the data. ``manifest`` is None if only own code knows the model."""
+    if config.users > MAX_USERS:
+        raise DataMismatchError(
+            f"a run has at most {MAX_USERS:,} users with examples, not {config.users:,}",
+            hint="simulate more of them with a function that has its own data: fedbus.simulate(…, own_data=True)",
+        )
     evaluated_on = sources.evaluated_on
     if sources.sites and config.users == sum(len(read_site(path).users) for path in sources.sites):
         # Only edge sites train, so the users' dataset, which has a default, takes no part.
@@ -171,15 +193,21 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
             hint=f"train on {sources.users.parent / USERS}, or name another dataset with `sources.held_out`",
         )
     held_out = load_dataset(evaluated_on)
-    check_fit(manifest, users, sources.users)
+    if manifest:
+        check_fit(manifest, users, sources.users)
     check_schema(evaluated_on, held_out.manifest.table, sources.users, users.manifest.table)
-    check_fit(manifest, held_out, evaluated_on)
+    if manifest:
+        check_fit(manifest, held_out, evaluated_on)
+    elif (users.manifest.form, users.classes) != (held_out.manifest.form, held_out.classes):
+        raise DataMismatchError(
+            f"{evaluated_on} has other classes or inputs than {sources.users}", hint="prepare both together"
+        )
     if users.manifest.scaling != held_out.manifest.scaling:
         raise DataMismatchError(
             f"{evaluated_on} was standardised differently than {sources.users}",
             hint="prepare both together: fedbus data prepare SOURCE --standardise --held-out FRACTION_OR_SOURCE",
         )
-    at_sites = _at_sites(config.users, sources, manifest, users)
+    at_sites = _at_sites(config.users, sources, manifest, users) if manifest else ()
     simulated = config.users - len(at_sites)
     owned = (
         partition(users, simulated, config.images_per_user, sources.partition, seed=config.seed) if simulated else []
@@ -192,7 +220,7 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
         used = [index for indices in owned for index in indices]
         check_labelled(users, sources.users, used, "the labeller 'truth' needs")
     findings = doubtful_findings(config, users.manifest, held_out.manifest)
-    return ReadSources(manifest, users, held_out, owned, at_sites, findings)
+    return ReadData(users, held_out, owned, at_sites, findings)
 
 
 def _at_sites(total: int, sources: RunSources, manifest: ArtifactManifest, local: Dataset) -> tuple[UserShard, ...]:

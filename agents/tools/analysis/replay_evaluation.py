@@ -32,7 +32,7 @@ def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
         FedbusError: see ``opened_held_out``.
     """
     started = first_start(recording.events)
-    if started is None or recording.include != "all" or not contents_of(started).held_out:
+    if started is None or recording.include != "all" or not contents_of(started).held_out or started.config.code_digest:
         yield None
         return
     with opened_held_out(started, recording.objects) as held_out:

@@ -14,7 +14,7 @@ from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import given_settings, with_settings
-from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
+from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.experiments.comparison import MethodComparison, plan_comparison
 from fedbus.agents.tools.experiments.measures import measures_of
@@ -35,7 +35,7 @@ METHOD = (
 )
 
 
-@with_settings(without=["sources.sites", "seed", "strategy", "strategy_settings"])
+@with_settings(has_code=True, without=["sources.sites", "seed", "strategy", "strategy_settings"])
 def compare(
     first: Annotated[str, typer.Argument(metavar="A", help=f"A method: {METHOD}.")],
     second: Annotated[str, typer.Argument(metavar="B", help="The method to compare it with.")],
@@ -60,6 +60,7 @@ def compare(
         Path, typer.Option("-o", "--out", help="Folder for the recordings. Runs that it has are not repeated.")
     ] = EXPERIMENTS / "compare",
     workers: Workers = None,
+    cluster: ClusterAddress = None,
     together: Together = False,
     engine: Engine = None,
     device: Device = None,
@@ -87,7 +88,7 @@ def compare(
         console.print(f"{letter}: {side.name}", soft_wrap=True)
     recordings = RunRecordings(out / RUNS, *planned.earlier_folders)
     state, interrupted = simulate_and_show(
-        planned.runs, recordings, workers, lambda state: _so_far(replace(planned, scores=state.scores))
+        planned.runs, recordings, workers, lambda state: _so_far(replace(planned, scores=state.scores)), cluster=cluster
     )
     result = replace(planned, scores=state.scores)
     write_methods(out, result.methods, "seeds")

@@ -13,7 +13,7 @@ from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_options import ConfigFile, prepare_in_terminal, request_of
-from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
+from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.simulate import Devices
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds, runs_of
 from fedbus.agents.tools.experiments.measures import FINAL, measures_of
@@ -26,7 +26,7 @@ from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.bus.process.files import temporary_folder
 
 
-@with_settings(without=["sources.sites"])
+@with_settings(has_code=True, without=["sources.sites"])
 def cross_validate(
     folds: Annotated[
         str,
@@ -41,6 +41,7 @@ def cross_validate(
         typer.Option("-o", "--out", help="Folder for the recordings and tables. Runs that it has are not repeated."),
     ] = EXPERIMENTS / "cross-validate",
     workers: Workers = None,
+    cluster: ClusterAddress = None,
     together: Together = False,
     engine: Engine = None,
     device: Device = None,
@@ -66,7 +67,11 @@ def cross_validate(
         runs = runs_of(planned)
         choose_measure(wanted or [FINAL], [runs], print_progress)
         state, interrupted = simulate_and_show(
-            runs, RunRecordings(out / RUNS), workers, lambda state: FoldResults(planned, state.scores, wanted).summary
+            runs,
+            RunRecordings(out / RUNS),
+            workers,
+            lambda state: FoldResults(planned, state.scores, wanted).summary,
+            cluster=cluster,
         )
     results = FoldResults(planned, state.scores, wanted)
     if state.scores:

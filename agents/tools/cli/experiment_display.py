@@ -99,6 +99,7 @@ def simulate_and_show(
     workers: int | None,
     summary: Callable[[ExperimentProgress], str],
     after_step: Callable[[ExperimentProgress], None] = lambda progress: None,
+    cluster: str | None = None,
 ) -> tuple[ExperimentProgress, bool]:
     """Simulate runs and show their progress. Return the results, and whether Ctrl-C has ended the runs early.
 
@@ -110,7 +111,7 @@ def simulate_and_show(
     display, findings = ExperimentDisplay(runs, summary), findings_of(runs)
     live = Live(display, console=errors, refresh_per_second=PER_SECOND, transient=True)
     with Interruption() as interruption, live if errors.is_terminal and runs else contextlib.nullcontext():
-        for step in simulate_runs(runs, recordings, workers, stop=interruption.is_noted):
+        for step in simulate_runs(runs, recordings, workers, stop=interruption.is_noted, cluster=cluster):
             display.apply(step)
             after_step(display.progress)
     print_warnings(findings)
@@ -134,7 +135,11 @@ class ExperimentDisplay:
                 "another command simulates the same runs in this folder, so both share the work", soft_wrap=True
             )
         if isinstance(step, RunDone) and (step.problem or not errors.is_terminal):
-            errors.print(self.progress.line(step), soft_wrap=True)
+            # Many runs often fail with the same traceback, whose last line says enough after the first time.
+            lines = self.progress.line(step).splitlines()
+            is_known = [*self.progress.problems.values()].count(step.problem) > 1
+            for line in [lines[0], *lines[1:][-1:]] if is_known else lines:
+                errors.print(line, soft_wrap=True)
 
     def __rich_console__(self, _: Console, options: ConsoleOptions) -> RenderResult:
         state = self.progress

@@ -32,13 +32,14 @@ _FOR_COMMANDS: Mapping[str, Mapping[str, Any]] = {
 
 
 def with_settings(
-    *, without: Collection[str] = (), has_sites: bool = False, **changes: Mapping[str, Any]
+    *, without: Collection[str] = (), has_sites: bool = False, has_code: bool = False, **changes: Mapping[str, Any]
 ) -> Callable[[C], C]:
     """Give a command an option for each setting of a run. It receives them as ``**options``, for ``given_settings``.
 
     Args:
         without: the paths of settings that the command does not take.
-        has_sites: whether it takes the settings of the groups Sites and Visitors.
+        has_sites: whether it takes the settings of the groups Own code, Sites and Visitors.
+        has_code: whether it takes those of Own code.
         changes: attributes of ``Setting`` that differ for this command, by the name of the option.
     """
 
@@ -46,7 +47,8 @@ def with_settings(
         signature = inspect.signature(command, eval_str=True)
         parameters = [own for own in signature.parameters.values() if own.kind != own.VAR_KEYWORD]
         settings = [each for each in settings_with_options() if each.path not in without]
-        settings = [each for each in settings if has_sites or each.group not in ("Sites", "Visitors")]
+        hidden = () if has_sites else ("Sites", "Visitors", *["Own code"] * (not has_code))
+        settings = [each for each in settings if each.group not in hidden]
         for setting in settings:
             name = _parameter(setting)
             option = option_of(setting.path, **changes.get(name, {}))

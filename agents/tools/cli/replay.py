@@ -164,6 +164,8 @@ def replay(
         )
     elif "evaluator" in roles and started.config.real_users:
         console.print("The scores were computed from the sites' sums. Only a site can check its sums.", soft_wrap=True)
+    elif "evaluator" in roles and started.config.code_digest:
+        console.print("The models were not evaluated again, because the run has own code.", soft_wrap=True)
     elif "evaluator" in roles and started.config.has_held_out and held_out is None:
         console.print(
             "The scores were checked against the recorded details. To evaluate the models again, record the run with "

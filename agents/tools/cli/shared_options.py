@@ -38,3 +38,9 @@ Device = Annotated[
     str | None,
     typer.Option("--device", help="Processor that trains: cuda, cuda:N, mps or cpu. It implies --engine torch."),
 ]
+ClusterAddress = Annotated[
+    str | None,
+    typer.Option(
+        "--cluster", metavar="ADDRESS", help="Dask scheduler whose workers simulate, such as tcp://HOST:8786."
+    ),
+]

@@ -23,7 +23,6 @@ from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunSources, SiteSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.model_export import (
-    ExportFormat,
     check_model_outputs,
     describe_best,
     fetched_model,
@@ -48,10 +47,10 @@ from fedbus.agents.tools.cli.run_options import (
     successor_of_options,
 )
 from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
-from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
+from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.agents.tools.simulation.devices import FLEETS
-from fedbus.agents.tools.simulation.engine_choice import torch_device
+from fedbus.agents.tools.simulation.engine_choice import named_device, torch_device
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, reason_for_predictions, simulate
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
@@ -86,9 +85,10 @@ IncludedObjects = Annotated[
 ]
 
 
-@with_settings(without=["sources.sites"])
+@with_settings(has_code=True, without=["sources.sites"])
 def simulate_command(
     workers: Workers = None,
+    cluster: ClusterAddress = None,
     devices: Devices = None,
     together: Together = False,
     engine: Engine = None,
@@ -115,9 +115,15 @@ def simulate_command(
     The model is the same as that of a live run with the same settings. Exit with 0 if the run completed.
     """
     outputs = Outputs.checked(out, recording, include)
-    torch_device(engine, device, devices)
+    (named_device if cluster else torch_device)(engine, device, devices)
     how = SimulationOptions(
-        workers, devices, together=together, engine=engine, device=device, predictions=not no_predictions
+        workers,
+        devices,
+        together=together,
+        engine=engine,
+        device=device,
+        predictions=not no_predictions,
+        cluster=cluster,
     )
     run = valid_token(name or new_run_name("simulation"))
     choice = round_to_start_from(from_run, from_round, config_file)
@@ -205,7 +211,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     exported = ""
     if out is not None and (simulated.finished.rounds or simulated.finished.status == "completed"):
         async with fetched_model(bus, simulated.started, BEST) as model:
-            paths += await asyncio.to_thread(write_model, model, out, (ExportFormat.ONNX,))
+            paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))
             exported = describe_best(model) if model.best else ""
     await make_report(bus, run, out, users=await _held_back_results(simulated, workers))
     if norms := _norms_to_clip(simulated):

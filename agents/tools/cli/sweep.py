@@ -15,7 +15,7 @@ from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, print_table, simulate_and_show
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.run_options import print_notices
-from fedbus.agents.tools.cli.shared_options import Device, Engine, Together, Workers
+from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.experiments.measures import RunMeasure
 from fedbus.agents.tools.experiments.planned_run import Speed, notices_of
@@ -41,6 +41,7 @@ def sweep(
     metric: MetricNames = None,
     central: Central = False,
     workers: Workers = None,
+    cluster: ClusterAddress = None,
     together: Together = False,
     engine: Engine = None,
     device: Device = None,
@@ -72,7 +73,7 @@ def sweep(
             from fedbus.agents.tools.experiments.dashboard import dashboard_of
 
             errors.print(f"dashboard: {stack.enter_context(dashboard_of(folder))}", soft_wrap=True)
-        code = _simulate(planned, folder, recordings, measure, workers)
+        code = _simulate(planned, folder, recordings, measure, workers, cluster)
         if dashboard and code != INTERRUPTED and errors.is_terminal:
             errors.print("The dashboard stays open until Ctrl-C.")
             with contextlib.suppress(KeyboardInterrupt):
@@ -81,7 +82,12 @@ def sweep(
 
 
 def _simulate(
-    planned: SweepPlan, folder: Path, recordings: RunRecordings, measure: RunMeasure, workers: int | None
+    planned: SweepPlan,
+    folder: Path,
+    recordings: RunRecordings,
+    measure: RunMeasure,
+    workers: int | None,
+    cluster: str | None,
 ) -> int:
     """Simulate the runs, print and write their results, and return the exit code."""
     writer = StateWriter(folder, planned, recordings, measure)
@@ -91,6 +97,7 @@ def _simulate(
         workers,
         lambda state: SweepResults(planned, state.scores, measure).best_so_far(),
         writer.write,
+        cluster,
     )
     writer.write(state, is_over=True)
     results = SweepResults(planned, state.scores, measure)

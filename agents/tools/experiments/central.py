@@ -17,13 +17,12 @@ from typing import Any
 import numpy as np
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
-from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, RunConfig, Steps
 from fedbus.agents.core.schemas.run_dataset import CENTRAL, RunDataset, UserShard
-from fedbus.agents.runtime.run_control.run_file import objects_of
+from fedbus.agents.runtime.run_control.run_file import RunFileError, objects_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, with_digest
 from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
@@ -34,14 +33,13 @@ from fedbus.agents.tools.simulation.simulate import (
     simulate,
     start_and_label,
 )
-from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
-from fedbus.data.user_dataset import MEDIA_TYPE
+from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples
 
 _FEDERATED_SETTINGS: dict[str, Any] = {
     **dict.fromkeys(("fraction", "quorum", "asynchronous", "strategy", "strategy_settings", "equal_weights"), True),
@@ -53,6 +51,10 @@ _FEDERATED_SETTINGS: dict[str, Any] = {
 
 def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     """Return the baseline of a run. Runs that differ only in federated settings get baselines with the same digest."""
+    if not run.sources.datasets:
+        raise RunFileError(
+            "a central baseline pools the examples, which only the code's load reads", hint="omit central"
+        )
     settings = run.config.model_dump(exclude=_FEDERATED_SETTINGS)
     settings["training"] |= Steps("all", run.config.steps.batch_size or DEFAULT_BATCH_SIZE, 0)._asdict()
     config = RunConfig.model_validate(settings)
@@ -64,9 +66,9 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     """Simulate a baseline. Also return events with its models and the original users, to measure each of these."""
     objects = MemoryObjects()
     bus = MemoryBus(EventLog(InOrder().clock), objects)
-    started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated()))
+    started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated(), options.labels))
     events = list(bus.log)
-    pooled = _pooled(run, started, events, objects)
+    pooled = _pooled(started, events, objects)
     only = {
         "users": (UserShard(user=CENTRAL, shard=objects.add(b"", MEDIA_TYPE)),),
         "truth": None,
@@ -78,21 +80,20 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     alone = {"users": 1, "held_back": 0.0, "equal_weights": True}
     config = run.config.model_copy(update=alone | {"images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER)})
     sources = objects_of(started.model_copy(update={"dataset": stored}))
-    copies = CopiedSources(objects, run.sources.artifacts)
+    copies = CopiedSources(objects, run.sources.artifacts, run.sources.code)
     simulated = simulate(name, config, sources, replace(options, pooled=pooled, predictions=False), copies)
     models = [each for each in simulated.bus.log if isinstance(each.event.data, RoundPlanned | ModelPublished)]
     return simulated, [*events, *models]
 
 
-def _pooled(run: PlannedRun, started: RunStarted, events: Sequence[Stored], objects: MemoryObjects) -> DecodedDataset:
+def _pooled(started: RunStarted, events: Sequence[Stored], objects: MemoryObjects) -> DecodedDataset:
     """Return the examples that the users train on, with their labels."""
-    task_type = open_task_type(run.config.kind, load_manifest(run.sources.artifacts, verify=False).model)
     parts, labels = [], list[int]()
     for stored in events:
         if isinstance(data := stored.event.data, ImagesLabelled):
             trained = {
                 at: label for at, label in enumerate(with_task_labels(started, data).labels) if label is not None
             }
-            parts.append(task_type.decode(objects.read(data.shard)).examples[list(trained)])
+            parts.append(decode_examples(objects.read(data.shard), None)[0][list(trained)])
             labels += trained.values()
     return DecodedDataset(np.concatenate(parts), np.array(labels, np.int64))

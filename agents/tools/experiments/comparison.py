@@ -112,7 +112,7 @@ class MethodComparison:
         """The reason why ``pairs`` is empty."""
         if not replace(self, measure=FINAL).pairs:
             if replace(self, measure=RunMeasure(criterion=Criterion("loss"))).pairs:
-                return "the sites' code reports no accuracy: compare the runs with --metric loss"
+                return "the own code reports no accuracy: compare the runs with --metric loss"
             return "no seed has finished with both methods, so there is nothing to compare"
         if self.measure == USERS:
             return "no user has a held-back example, so there is nothing to compare: use more examples per user"
@@ -295,7 +295,8 @@ def check_sides(first: Side, second: Side) -> str:
     if first.runs and second.runs:
         is_same = same_evaluation(first.runs[0], second.runs[0])
     else:
-        is_same = _evaluation(first) == _evaluation(second)
+        (kind, size), (other_kind, other_size) = _evaluation(first), _evaluation(second)
+        is_same = kind == other_kind and (size == other_size or 0 in (size, other_size))
     if not is_same:
         raise RunFileError(_OTHER_EXAMPLES, hint="use the same held_out under [sources]")
     if first.runs and second.runs:
@@ -321,10 +322,10 @@ def _differences(first: PlannedRun, second: PlannedRun) -> str:
 
 
 def _evaluation(side: Side) -> tuple[str, int]:
-    """Return the task type of a side, and the number of held-out examples."""
+    """Return the task type of a side, and the number of held-out examples or 0 if only own code knows it."""
     if side.runs:
         run = side.runs[0]
-        return run.config.kind, len(manifest_in(run.sources.evaluated_on).images)
+        return run.config.kind, sum(len(manifest_in(folder).images) for folder in run.sources.datasets[1:])
     scores = next(iter(side.finished.values()))
     return scores.task_type, scores.held_out
 

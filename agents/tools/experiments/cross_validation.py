@@ -82,6 +82,19 @@ def plan_folds(
     config, sources = file.config, file.sources
     if not isinstance(sources, RunSources):
         raise PartitionError("cross-validation needs files with data and model", hint="replace [objects] by [sources]")
+
+    def fold_of(number: int, group: set[Owner], own: RunSources, **changes: int) -> Fold:
+        run = checked_run(f"fold {number}", config.model_copy(update=changes), own, devices, speed or Speed())
+        baseline = central_run(run, f"{CENTRAL}, {run.label}") if central else None
+        return Fold(run, tuple(sorted(map(str, group))), baseline)
+
+    planned = []
+    if (code := sources.code) and code.data:
+        equal = counts_of([*code.data], [None] * config.users)
+        for number, group in enumerate(folds_of(equal, _count(folds, config.users), config.seed), 1):
+            own = replace(sources, code=replace(code, unseen=tuple(sorted(map(str, group)))))
+            planned.append(fold_of(number, group, own, users=config.users - len(group)))
+        return planned
     dataset = load_dataset(sources.users)
     examples, is_scaled_here = _all_examples(dataset, sources)
     owners = [entry.user or "" for entry in examples.entries]
@@ -94,7 +107,6 @@ def plan_folds(
             f"{len(groups)} folds need {needed / 1e9:,.1f} GB in {folder.parent}", hint="use fewer folds, or set TMPDIR"
         )
     original_sizes = Counter(entry.user for entry in dataset.manifest.images)
-    planned = []
     for number, group in enumerate(groups, 1):
         trained = examples.at(at for at, owner in enumerate(owners) if owner not in group)
         parts = [trained, examples.at(at for at, owner in enumerate(owners) if owner in group)]
@@ -108,10 +120,7 @@ def plan_folds(
             changes["users"] = len(sizes) if config.users >= len(original_sizes) else min(config.users, len(sizes))
             if config.images_per_user >= max(original_sizes.values()):
                 changes["images_per_user"] = min(max(sizes), MAX_IMAGES_PER_USER)
-        fold_sources = replace(sources, users=place / USERS, held_out=None)
-        run = checked_run(f"fold {number}", config.model_copy(update=changes), fold_sources, devices, speed or Speed())
-        baseline = central_run(run, f"{CENTRAL}, {run.label}") if central else None
-        planned.append(Fold(run, tuple(sorted(map(str, group))), baseline))
+        planned.append(fold_of(number, group, replace(sources, users=place / USERS, held_out=None), **changes))
         progress(number, len(groups))
     return planned
 

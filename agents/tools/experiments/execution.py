@@ -1,6 +1,6 @@
 """Simulate the runs of an experiment in parallel, as cores and memory allow, and follow their progress.
 
-Each run has a process of its own, which sends its scores through a pipe and writes the run's recording.
+On this machine, each run has a process of its own, which sends its scores through a pipe and writes the recording.
 """
 
 from __future__ import annotations
@@ -14,33 +14,28 @@ import signal
 import sys
 import threading
 import time
-import traceback
 import warnings
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.tools.analysis.report.text import duration
-from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.experiments.central import simulate_central
+from fedbus.agents.tools.experiments.cluster_runner import ClusterRunner
 from fedbus.agents.tools.experiments.measures import FINAL
-from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
-from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings, run_name
-from fedbus.agents.tools.experiments.scores import RunScores, write_users
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
+from fedbus.agents.tools.experiments.runner import STOP_CHECK_S, Runner, Step, record
+from fedbus.agents.tools.experiments.scores import RunScores
 from fedbus.agents.tools.experiments.shown import deciding_measure
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, check_workers, run_to_end, simulate
+from fedbus.agents.tools.simulation.cluster.connection import connect
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, check_workers
 from fedbus.agents.tools.simulation.workers import START_METHOD, use_one_thread
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.envelope import Stored
 
-STOP_CHECK_S = 0.2
-"""Seconds between checks whether to stop, so that Ctrl-C seems immediate."""
 MEMORY_MARGIN = 1.25
 """Factor for the measured memory of a run, because its log grows with each round."""
 _AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
@@ -98,7 +93,6 @@ class _Running:
     run: PlannedRun
     process: BaseProcess
     workers: int
-    began: float
 
 
 def simulate_runs(
@@ -107,6 +101,7 @@ def simulate_runs(
     workers: int | None = None,
     *,
     stop: Callable[[], bool] = lambda: False,
+    cluster: object = None,
 ) -> Iterator[RunProgress]:
     """Simulate the runs that have no recording yet, and yield each step.
 
@@ -117,8 +112,10 @@ def simulate_runs(
         workers: the largest number of processes that train at the same time. Default: one for each core.
         stop: returns whether to stop early. It is called several times a second.
 
+        cluster: the Dask cluster that simulates in place of this machine, as ``connect`` takes it.
     Raises:
         SimulationRefusedError: ``workers`` is not a whole number from 1.
+        ClusterError: the cluster cannot be used.
     """
     check_workers(workers)
     waiting = deque[PlannedRun]()
@@ -135,10 +132,15 @@ def simulate_runs(
     if not waiting:
         return
     is_shared = False
-    with Claims(recordings.folder) as claims, _Processes(recordings, workers or available_cores()) as processes:
-        while (waiting or processes.are_running) and not stop():
+    began: dict[str, float] = {}
+    with Claims(recordings.folder) as claims, contextlib.ExitStack() as stack:
+        if cluster:
+            runner: Runner = ClusterRunner(stack.enter_context(connect(cluster, workers)))
+        else:
+            runner = stack.enter_context(_Processes(workers or available_cores()))
+        while (waiting or began) and not stop():
             taken = []
-            while waiting and (share := processes.share(len(waiting))):
+            while waiting and (share := runner.share(len(waiting))):
                 run = waiting.popleft()
                 if not claims.take(run):
                     # It is tried again, because the other experiment can fail or be stopped.
@@ -149,22 +151,36 @@ def simulate_runs(
                     claims.release(run)
                     yield RunDone(run, scores)
                 else:
-                    yield RunBegan(processes.start(run, share))
+                    runner.start(run, recordings.path_of(run), share)
+                    began[run.digest] = time.monotonic()
+                    yield RunBegan(run)
             if taken and not is_shared:
                 is_shared = True
                 yield RunElsewhere(taken[0])
             waiting.extend(taken)
-            for step in processes.steps():
-                if isinstance(step, RunDone):
-                    claims.release(step.run)
-                yield step
+            for run, step in runner.steps():
+                if isinstance(step, str):
+                    done = _done(run, recordings, step, time.monotonic() - began.pop(run.digest))
+                    claims.release(run)
+                    yield done
+                elif run.digest in began:
+                    yield RunAdvanced(run, *step)
+
+
+def _done(run: PlannedRun, recordings: RunRecordings, problem: str, seconds: float) -> RunDone:
+    scores = None
+    if not problem:
+        recordings.add(run)
+        if (scores := recordings.scores(run)) is None:
+            problem = "its recording cannot be read"
+    return RunDone(run, scores, problem, seconds)
 
 
 class _Processes:
-    """The processes that simulate, one for each run. Use it as a context manager, which ends them."""
+    """A ``Runner`` with a process for each run. Use it as a context manager, which ends them."""
 
-    def __init__(self, recordings: RunRecordings, workers: int) -> None:
-        self._recordings, self._workers = recordings, workers
+    def __init__(self, workers: int) -> None:
+        self._workers = workers
         self._running: dict[Connection, _Running] = {}
         self._available = available_memory()
         self._largest = 0
@@ -179,11 +195,6 @@ class _Processes:
         for running in self._running.values():
             end_child(running.process)
 
-    @property
-    def are_running(self) -> bool:
-        """Whether a run has not ended."""
-        return bool(self._running)
-
     def share(self, waiting: int) -> int:
         """Return the number of workers for the next run, or 0 if it has to wait.
 
@@ -195,15 +206,14 @@ class _Processes:
         fitting = runs_that_fit(self._available, self._largest)
         return share_of(free, waiting, None if fitting is None else fitting - len(self._running))
 
-    def start(self, run: PlannedRun, workers: int) -> PlannedRun:
+    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
         """Start a run with so many workers."""
         here, there = multiprocessing.Pipe(duplex=False)
-        process = start_child(_run_in_process, there, run, self._recordings.path_of(run), workers)
+        process = start_child(_run_in_process, there, run, path, workers)
         there.close()
-        self._running[here] = _Running(run, process, workers, time.monotonic())
-        return run
+        self._running[here] = _Running(run, process, workers)
 
-    def steps(self) -> Iterator[RunProgress]:
+    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
         """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield what they report."""
         for connection in wait(list(self._running), STOP_CHECK_S):
             assert isinstance(connection, Connection)
@@ -215,20 +225,12 @@ class _Processes:
             if not isinstance(message, str):
                 number, score, memory = message
                 self._largest = max(self._largest, memory)
-                yield RunAdvanced(running.run, number, score)
+                yield running.run, (number, score)
             else:
                 del self._running[connection]
                 connection.close()
                 end_child(running.process)
-                yield self._done(running, message)
-
-    def _done(self, running: _Running, problem: str) -> RunDone:
-        scores = None
-        if not problem:
-            self._recordings.add(running.run)
-            if (scores := self._recordings.scores(running.run)) is None:
-                problem = "its recording cannot be read"
-        return RunDone(running.run, scores, problem, time.monotonic() - running.began)
+                yield running.run, message
 
 
 def share_of(free: int, waiting: int, fitting: int | None) -> int:
@@ -251,39 +253,10 @@ def _reason(process: BaseProcess) -> str:
 
 
 def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers: int) -> None:
-    """Simulate a run, write its summary to ``path``, and send each step through the connection.
-
-    For each model, this sends the round, the score, and the largest use of memory in bytes. The last message is a text:
-    the reason why the run failed, or an empty one if its recording is written.
-    """
+    """Simulate a run. Send each step with the largest use of memory in bytes, and then the result of ``record``."""
     use_one_thread()
-    name = run_name(run)
-
-    def watch(stored: Stored) -> None:
-        if isinstance(data := stored.event.data, ModelEvaluated):
-            connection.send((data.round, data.updated.value, _memory(workers)))
-
-    # The page of a run computes the accuracy on held-back examples from the users' predictions.
-    choices = {"predictions": run.config.held_back > 0, **run.speed.given()}
-    options = SimulationOptions(workers, run.devices or None, STARTS_AT, watch=watch, **choices)
-    try:
-        events: Iterable[Stored]
-        if run.is_central:
-            simulated, events = simulate_central(name, run, options)
-        else:
-            simulated = simulate(name, run.config, run.sources, options)
-            events = simulated.bus.log
-        problem = "" if simulated.finished.status == "completed" else simulated.finished.reason or "it failed"
-        if not problem:
-            if run.config.held_back:
-                # First, so that a recording of such a run always has this file. A process with torch cannot fork.
-                write_users(simulated.bus, list(events), path, 1 if run.speed.engine else workers)
-            run_to_end(record_run(simulated.bus, name, path, include="summary"))
-    except FedbusError as error:
-        problem = f"{error.message} ({error.hint})" if error.hint else error.message
-    except Exception:
-        problem = traceback.format_exc()
-    connection.send(problem)
+    options = SimulationOptions(workers)
+    connection.send(record(run, path, options, lambda step: connection.send((*step, _memory(workers)))))
 
 
 def _memory(workers: int) -> int:
@@ -394,11 +367,15 @@ class ExperimentProgress:
         """Return a line about a run that has just ended, such as "3/8 FedProx, seed 2: accuracy 76.4% (12.1 s)"."""
         if done.scores is None:
             result = f"failed: {done.problem}"
+        elif done.scores.of(FINAL) is None:
+            loss = deciding_measure([done.scores])
+            result = f"loss {loss.text(done.scores.of(loss), done.scores.metric)}"
         else:
             metric, users = done.scores.metric, done.scores.users
             result = metric.named(done.scores.final) + ("" if users is None else f", users' {metric.named(users)}")
             if (rare := deciding_measure([done.scores])) != FINAL:
                 result += f", {rare.name(metric).removeprefix('final ')} {rare.text(done.scores.of(rare), metric)}"
+        if done.scores is not None:
             result += f" ({duration(done.seconds)})" if done.seconds else " (simulated before)"
         return f"{self.ended}/{self.total} {done.run.name}: {result}"
 

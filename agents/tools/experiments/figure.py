@@ -239,6 +239,8 @@ def _draw_level(axes: Axes, values: Sequence[float], style: Style) -> None:
 
 def _fold_bars(methods: Sequence[Method]) -> Figure:
     """Draw a bar for each fold of a cross-validation, from the worst to the best, and mark its baseline."""
+    if any(run.of(FINAL) is None for each in methods for run in each.runs):
+        raise PlotError("bars need an accuracy, and the runs report none", hint="use --metric loss")
     runs = sorted((run for each in methods if not _is_central(each) for run in each.runs), key=lambda run: run.final)
     if not runs or not all(run.fold for run in runs):
         raise PlotError("the folder has no results of named folds", hint="run fedbus cross-validate again")

@@ -5,7 +5,7 @@ The digest includes the source of the strategy, so that a run is simulated again
 
 from __future__ import annotations
 
-import functools
+import hashlib
 import json
 import re
 from collections.abc import Mapping, Sequence
@@ -34,7 +34,8 @@ from fedbus.agents.tools.starting.request import (
     RunRequest,
 )
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.bus.process.files import sha256_of
+from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.bus.process.files import cached_sha256_of, files_below, sha256_of
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import some_of
 
@@ -122,7 +123,10 @@ def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str
     """Return the run with this config and these sources. Raise FedbusError if they do not fit each other."""
     check_settings(config)
     run = with_digest(PlannedRun(label, config, sources, devices, speed.checked(devices)))
-    check_model(config, sources)
+    if sources.code and run.speed.given():
+        raise RunFileError("own code replaces the engine", hint="omit together, engine and device")
+    if config.kind != OWN_CODE:
+        check_model(config, sources)
     return run
 
 
@@ -134,12 +138,13 @@ def with_seed(run: PlannedRun, seed: int) -> PlannedRun:
 def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
     """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
     every = {run.label: run for run in runs}
-    models = {run.sources.artifacts for run in runs}
+    # Only the run itself learns the size of a model of own code.
+    models = {run.sources.artifacts for run in runs if run.config.kind != OWN_CODE}
     parameters = {folder: load_manifest(folder, verify=False).trainable_count for folder in models}
     of_protection = {
         label: notices
         for label, run in every.items()
-        if (notices := protection_notices(run.config, parameters[run.sources.artifacts], is_simulated=True))
+        if (notices := protection_notices(run.config, parameters.get(run.sources.artifacts, 0), is_simulated=True))
     }
     of_data = {label: data_notices(run.config, run.sources) for label, run in every.items()}
     return [*_merged(of_data), *_merged(of_protection)]
@@ -148,8 +153,9 @@ def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
 def findings_of(runs: Sequence[PlannedRun]) -> list[str]:
     """Return each doubtful finding of the runs' data once, with the runs' labels unless all have it."""
     found = {
-        run.label: doubtful_findings(run.config, manifest_in(run.sources.users), manifest_in(run.sources.evaluated_on))
+        run.label: doubtful_findings(run.config, *map(manifest_in, run.sources.datasets))
         for run in runs
+        if run.sources.datasets
     }
     return [it.text for it in _merged({label: [Notice(line, True) for line in found[label]] for label in found})]
 
@@ -168,7 +174,7 @@ def _merged(by_label: Mapping[str, Sequence[Notice]]) -> list[Notice]:
 
 def same_evaluation(first: PlannedRun, second: PlannedRun) -> bool:
     """Return whether two runs are evaluated on the same dataset."""
-    return _digest_of_manifest(first.sources.evaluated_on) == _digest_of_manifest(second.sources.evaluated_on)
+    return _data_of(first.sources)["held_out"] == _data_of(second.sources)["held_out"]
 
 
 def with_digest(run: PlannedRun) -> PlannedRun:
@@ -178,8 +184,7 @@ def with_digest(run: PlannedRun) -> PlannedRun:
     parts: dict[str, object] = {
         "config": config.model_dump(mode="json"),
         "artifacts": _digest_of_manifest(sources.artifacts),
-        "data": _digest_of_manifest(sources.users),
-        "held_out": _digest_of_manifest(sources.evaluated_on),
+        **_data_of(sources),
         "partition": sources.partition,
         "devices": with_files(devices, lambda name: sha256_of(Path(name)) if name and Path(name).is_file() else name),
         "strategy": source_digests(type(strategy)),
@@ -190,6 +195,9 @@ def with_digest(run: PlannedRun) -> PlannedRun:
         parts["results"] = RESULTS
     if labels := _labels_of(config):
         parts["labels"] = labels
+    if code := sources.code:
+        files = {name: hashlib.sha256(content).hexdigest() for name, content in code.source.files.items()}
+        parts["code"] = files, code.initial and cached_sha256_of(code.initial), code.python
     parts |= run.speed.given()
     if run.is_central:
         parts[CENTRAL] = True
@@ -197,16 +205,24 @@ def with_digest(run: PlannedRun) -> PlannedRun:
     return replace(run, digest=sha256_of_text(json.dumps(parts, sort_keys=True, default=str)))
 
 
+def _data_of(sources: RunSources) -> dict[str, object]:
+    """Return the digests of the users' examples and of the held-out ones."""
+    if not (sources.code and sources.code.data):
+        return dict(zip(("data", "held_out"), map(_digest_of_manifest, sources.datasets), strict=True))
+    files = {name: cached_sha256_of(path) for name, path in files_below(sources.users).items()}
+    return {"data": files, "held_out": (files, sources.code.unseen)}
+
+
 def _labels_of(config: RunConfig) -> object:
     """Return what decides the labels, besides the data and the run's settings: a file or parameters on this machine."""
     match config.labelling.provider:
         case "recorded" if (file := LabellerSettings().labels_file) and file.is_file():
-            return _digest_of_file(file)
+            return cached_sha256_of(file)
         case "openai":
             return LabellerSettings().request
         case "model":
             folder = Path(config.labelling.model)
-            files = {path.name: _digest_of_file(path) for path in sorted(folder.glob("*")) if path.is_file()}
+            files = {path.name: cached_sha256_of(path) for path in sorted(folder.glob("*")) if path.is_file()}
             return {"files": files, "min_probability": LabellerSettings().min_probability}
     return None
 
@@ -219,15 +235,4 @@ def _digest_of_manifest(folder: Path) -> str:
             f"{folder} has no {MANIFEST_NAME}" if folder.exists() else f"{folder} does not exist",
             hint="fedbus data prepare writes datasets, and fedbus artifacts build writes models",
         )
-    return _digest_of_file(path)
-
-
-def _digest_of_file(path: Path) -> str:
-    """Return the SHA-256 of a file. It is computed again only if the file's time or size has changed."""
-    changed = path.stat()
-    return _cached_digest(path, changed.st_mtime_ns, changed.st_size)
-
-
-@functools.lru_cache(maxsize=256)
-def _cached_digest(path: Path, changed_ns: int, size: int) -> str:
-    return sha256_of(path)
+    return cached_sha256_of(path)

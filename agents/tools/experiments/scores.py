@@ -279,7 +279,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256} {devices}",
         selection=curves({each.round: each.halves.selection for each in rounds if each.halves}),
         stops_by=frozenset([config.criterion] if config.stop_at else []),
-        best_by=config.criterion,
+        best_by=Criterion.parse(last.best_by),
         has_stalled=0 < last.round < config.rounds and last.round == config.stop_after and not has_gain,
     )
 

@@ -61,6 +61,8 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
         is_quantity = traits_of(run.task_type).quantity
         problem = criterion.problem_with([*run.classes], is_quantity=is_quantity) if run.classes or is_quantity else ""
         return problem or "their recordings lack it: simulate them again, or choose another metric"
+    if run.sources.code and "evaluate" in run.sources.code.source.functions:
+        return "own code reports only means: omit the class" * bool(criterion.class_name)
     classes = load_manifest(run.sources.artifacts, verify=False).model.classes
     if criterion.class_name and len(classes) > MAX_CLASSES and criterion != run.config.criterion:
         return f'with more than {MAX_CLASSES} classes, a class needs the setting best_by = "{criterion}"'
@@ -93,7 +95,9 @@ def further_measures(runs: Collection[RunScores]) -> list[RunMeasure]:
 
 
 def deciding_measure(runs: Collection[RunScores]) -> RunMeasure:
-    """Return the measure by which to rank these runs: the F1 of a rare class, or else the accuracy."""
+    """Return the measure by which to rank these runs: the F1 of a rare class, the accuracy, or else the loss."""
+    if runs and not any(FINAL.criterion in run.curves for run in runs):
+        return RunMeasure("final", Criterion("loss"))
     rare = for_rare_class(runs)
     return RunMeasure("final", Criterion("f1", rare[0].criterion.class_name)) if rare else FINAL
 

@@ -125,7 +125,10 @@ def _with_absolute_paths(settings: Settings, folder: Path) -> Settings:
         name: (folder / value).absolute()
         for name, value in sources.items()
         if isinstance(value, str | Path)
-        and (name in ("artifacts", "data", "held_out") or (name == "model" and (folder / value).exists()))
+        and (
+            name in ("artifacts", "data", "held_out", "initial")
+            or (name in ("model", "code", "python") and (folder / value).exists())
+        )
     }
     return {**settings, "sources": {**sources, **paths}} if paths else settings
 

@@ -158,7 +158,7 @@ def _run_state(
         recording = f"{recordings.folder.name}/{path.name}" if (path := recordings.find(run)) else ""
         measured: dict[str, Any] = {name: scores.of(measure) for name, measure in BASIC_MEASURES.items()}
         return RunState(
-            seed=seed, state="done", round=scores.rounds, score=scores.final, recording=recording, **measured
+            seed=seed, state="done", round=scores.rounds, score=scores.of(RunMeasure()), recording=recording, **measured
         )
     if problem := progress.problems.get(run.digest):
         return RunState(seed=seed, state="failed", problem=problem)

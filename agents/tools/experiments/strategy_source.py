@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import ast
-import contextlib
 import functools
 import hashlib
 import inspect
 import sys
 from collections.abc import Iterator
-from importlib.util import resolve_name
 from pathlib import Path
 from types import ModuleType
 
 import fedbus.agents.core.strategies as package
 from fedbus.agents.core.strategies.registry import AnyStrategy
+from fedbus.agents.runtime.own_code.source import imports_in
 
 _INSTALLED = {"site-packages", "dist-packages"}
 """Folders of installed packages. Their modules count only for strategies of the same package."""
@@ -62,29 +60,12 @@ def _own_imports(module: ModuleType | None) -> Iterator[str]:
         return
     parent, top = module.__package__ or "", module.__name__.partition(".")[0]
     root = Path(str(module.__file__)).parents[len(parent.split(".")) if parent else 0]
-    for name in _imports_in(_source(module), parent):
+    for name in imports_in(_source(module), parent):
         file, first = getattr(sys.modules.get(name), "__file__", None), name.partition(".")[0]
         if file is None or first in _NOT_OWN:
             continue
         if first == top or (Path(file).is_relative_to(root) and not _INSTALLED & {*Path(file).parts}):
             yield name
-
-
-@functools.lru_cache(maxsize=256)
-def _imports_in(source: str, parent: str) -> frozenset[str]:
-    """Return the names of all modules that a source in the package ``parent`` may import."""
-    names = set[str]()
-    # The file of a module can have become invalid since it was loaded.
-    with contextlib.suppress(SyntaxError):
-        for node in ast.walk(ast.parse(source)):
-            if isinstance(node, ast.Import):
-                names |= {alias.name for alias in node.names}
-            elif isinstance(node, ast.ImportFrom):
-                # A module that also runs as a script may try a relative import, which then fails.
-                with contextlib.suppress(ImportError):
-                    name = resolve_name("." * node.level + (node.module or ""), parent)
-                    names |= {name, *(f"{name}.{alias.name}" for alias in node.names)}
-    return frozenset(names)
 
 
 def _is_built_in(name: str) -> bool:

@@ -11,9 +11,9 @@ from typing import Protocol
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
-from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.tools.simulation.devices import Fleet
-from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate
+from fedbus.agents.tools.simulation.learner import RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.time_shares import TimeShares
 
 CLIENT = "simulation"
 """Name of the client in the events of a simulation without devices."""
@@ -28,6 +28,19 @@ class Crew(Protocol):
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Yield the updates of the tasks in their order."""
+
+
+class ScoringCrew(Crew, Protocol):
+    """Also evaluates the run's models: the processes of this machine, or the workers of a cluster."""
+
+    def evaluate(self, model: Vector) -> None:
+        """Begin to evaluate a model."""
+
+    def scores(self) -> Scores:
+        """Return the result of the oldest evaluation, and wait for it."""
+
+    def time_shares(self) -> TimeShares:
+        """Return what the cores have done so far."""
 
 
 @dataclass(frozen=True)
@@ -110,7 +123,7 @@ class VirtualTime:
         return left_s * device.examples_per_s
 
     def _fetch_s(self, task: TaskAssigned, shared: RoundInputs) -> float:
-        size = shared.base.nbytes + on_server(task.shard).size + (task.state.size if task.state else 0)
+        size = shared.base.nbytes + sum(ref.size for ref in (task.shard, task.state) if ref)
         if shared.control is not None:
             size += shared.control.nbytes
         return size / self.fleet.device(task.user).download_bytes_s

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunObjects
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import ObjectMissingError
@@ -18,10 +19,12 @@ from fedbus.bus.schemas.values import Ref
 
 @dataclass(frozen=True)
 class CopiedSources:
-    """The objects that a run needs to start, and the folder with the files of its model."""
+    """The objects that a run needs to start, the folder with the files of its model, and any own code."""
 
     objects: MemoryObjects
     artifacts: Path
+
+    code: OwnCode | None = None
 
 
 async def copy_sources(bus: EventBus, sources: RunObjects | DataForModel, folder: Path) -> CopiedSources:

@@ -63,7 +63,7 @@ def check_function_settings(config: RunConfig) -> None:
 
 
 @lru_cache(maxsize=1024)
-def _metrics_of(examples: int) -> UpdateMetrics:
+def metrics_of(examples: int) -> UpdateMetrics:
     """Return the metrics of a task. A function reports neither predictions nor how often it trains on an example."""
     return UpdateMetrics(
         predictions=(), examples=examples, mismatched_images=0, trained_images=examples, own_examples=True
@@ -76,6 +76,8 @@ class CustomLearner(EngineLearner):
     Args:
         keeps_states: whether the run keeps the states that the function returns.
     """
+
+    forks = False
 
     def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool) -> None:
         super().__init__(data)
@@ -90,7 +92,7 @@ class CustomLearner(EngineLearner):
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""
         for task in tasks:
-            metrics = _metrics_of(len(task.labels) - task.labels.count(None))
+            metrics = metrics_of(len(task.labels) - task.labels.count(None))
             trained, state = self._trained(task, shared)
             yield checked_update(task.user, TaskResult(trained - shared.base, metrics, state), shared)
 
@@ -130,15 +132,21 @@ class CustomLearner(EngineLearner):
             raise TrainingFunctionError(
                 f"the training function failed for {task.user}: {type(error).__name__}: {error}"
             ) from error
-        if state is not None and not shared.uploads.allows_states:
-            raise TrainingFunctionError(
-                "the training function returned a state, and a protected run keeps none, because no mask would hide it",
-                hint="return only the parameters",
-            )
-        if state is not None and not self._keeps_states:
-            raise TrainingFunctionError(
-                "the training function returned a state, and an asynchronous run keeps none: a task can begin before "
-                "the user's last update counts",
-                hint="return only the parameters, or simulate without the setting asynchronous",
-            )
+        if state is not None:
+            check_state_kept(shared, keeps_states=self._keeps_states)
         return trained, state
+
+
+def check_state_kept(shared: RoundInputs, *, keeps_states: bool) -> None:
+    """Raise TrainingFunctionError if the run cannot keep the state that a function has returned."""
+    if not shared.uploads.allows_states:
+        raise TrainingFunctionError(
+            "the training function returned a state, and a protected run keeps none, because no mask would hide it",
+            hint="return only the parameters",
+        )
+    if not keeps_states:
+        raise TrainingFunctionError(
+            "the training function returned a state, and an asynchronous run keeps none: a task can begin before "
+            "the user's last update counts",
+            hint="return only the parameters, or simulate without the setting asynchronous",
+        )

@@ -20,7 +20,7 @@ class EngineChoiceError(FedbusError):
     code = "engine_choice_invalid"
 
 
-def torch_device(engine: str | None, device: object, devices: object = None) -> str | None:
+def named_device(engine: str | None, device: object, devices: object = None) -> str | None:
     """Return the name of the device on which torch trains, or None if onnxruntime trains.
 
     Args:
@@ -29,8 +29,6 @@ def torch_device(engine: str | None, device: object, devices: object = None) -> 
 
     Raises:
         EngineChoiceError: a name is unknown or meant for the other option, or onnxruntime is given a device.
-        PackageMissingError: torch is not installed.
-        DeviceError: torch cannot use the device.
     """
     if _DEVICE.fullmatch(named := str(devices).lower().replace("gpu", "cuda")):
         raise EngineChoiceError(
@@ -51,6 +49,18 @@ def torch_device(engine: str | None, device: object, devices: object = None) -> 
         raise EngineChoiceError(f"there is no device {name!r}", hint="use cuda, cuda:N for GPU number N, mps or cpu")
     if engine == "onnxruntime":
         raise EngineChoiceError("only the engine torch takes a device", hint="omit --engine or --device")
+    return name
+
+
+def torch_device(engine: str | None, device: object, devices: object = None) -> str | None:
+    """Do the same as ``named_device``, and open the device on this machine.
+
+    Raises:
+        PackageMissingError: torch is not installed.
+        DeviceError: torch cannot use the device.
+    """
+    if (name := named_device(engine, device, devices)) is None:
+        return None
     # After torch, onnxruntime's training build would load its own parts for torch, and configure the root logger.
     importlib.import_module("fedbus.artifacts.engines.sessions")
     # By default, the threads of torch spin while they wait. That is many times slower if other programs use a core.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import math
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
@@ -18,6 +19,7 @@ from fedbus.agents.core.learning.encodings import encode_state
 from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
+from fedbus.agents.core.learning.score_sums import PooledSums
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, run_tasks
 from fedbus.agents.core.learning.task_type import DecodedDataset
@@ -25,12 +27,14 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.privacy.client_uploads import RoundUploads, uploads_for
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import BATCH_VALUES, HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.tools.simulation.helpers import mask_seed
-from fedbus.agents.tools.simulation.time_shares import Stopwatch
+from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch
+from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import STEP, ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import find
@@ -39,6 +43,10 @@ if TYPE_CHECKING:
     from fedbus.artifacts.engines.many_users import ManyUsersEngine
 
 Vector = NDArray[np.float32]
+
+
+Scores = ModelScores | PooledSums
+"""The scores of a model: by class from an engine, or as means from own code."""
 
 
 @dataclass(frozen=True)
@@ -54,6 +62,7 @@ class RoundInputs:
         states: the states of users who have one, as bytes.
         masks_from: the run's seed, if the updates of a protected run get masks.
         predicts: whether the users' examples are predicted before the training.
+        summing: the run's config, if workers may return partial sums.
     """
 
     spec: TaskSpec
@@ -64,6 +73,8 @@ class RoundInputs:
     states: Mapping[str, bytes] = field(default_factory=dict)
     masks_from: int | None = None
     predicts: bool = True
+
+    summing: RunConfig | None = None
 
     @cached_property
     def uploads(self) -> RoundUploads:
@@ -95,10 +106,12 @@ class TrainedUpdate:
     """The result of one user's task.
 
     Attributes:
-        data: the encoded update; empty if the task failed.
+        data: the encoded update; empty if the task failed, or if a worker has summed it.
         norm: the L2 norm of the update; None if it is masked.
         state: the user's new state, if the run keeps one.
         problem: why the task cannot be done; empty if it was.
+        summed_bytes: the size of the encoded update, if a worker has summed it.
+        total: the partial sum of this update and of the summed ones since the last such sum.
     """
 
     user: str
@@ -108,6 +121,9 @@ class TrainedUpdate:
     metrics: UpdateMetrics | None
     problem: str = ""
     state: bytes | None = None
+
+    summed_bytes: int = 0
+    total: bytes = b""
 
 
 @dataclass(frozen=True)
@@ -124,33 +140,36 @@ class RunData:
 
     task_type: str
     dataset: RunDataset
-    manifest: ArtifactManifest
+    manifest: ArtifactManifest | CodeManifest
     contents: Mapping[str, bytes]
     folder: Path
     pooled: DecodedDataset | None = None
 
+    @property
+    def graph(self) -> ArtifactManifest:
+        """The manifest of a model that an engine can open."""
+        assert isinstance(self.manifest, ArtifactManifest)
+        return self.manifest
+
     def paths_of(self, engine: str) -> dict[str, Path]:
         """Return the paths of the files that an engine opens, by role."""
-        return {role: self.folder / file.path for role, file in self.manifest.files_of(engine).items()}
+        return {role: self.folder / file.path for role, file in self.graph.files_of(engine).items()}
 
 
-class EngineLearner:
-    """Trains one user after the other, with the same engine and the same bits as a native client, and evaluates models.
-
-    Each worker process has its own copy.
+class Learner(ABC):
+    """Trains users and evaluates models. Each worker process has its own copy.
 
     Attributes:
         arithmetic: measures the time inside the engine.
+        child_seconds: the CPU time of a child process that computes for it.
+        forks: whether it works in a forked process.
+        start_s: further seconds that a fresh worker needs before it trains, for instance to import torch in a child.
     """
 
-    scored_values = BATCH_VALUES
-    """Most values in a batch of held-out examples."""
+    forks, start_s = True, 0.0
 
     def __init__(self, data: RunData) -> None:
-        self._data, self._manifest = data, data.manifest
-        self._task_type = open_task_type(data.task_type, data.manifest.model)
-        self._choice = choose(offered=data.manifest.offered)
-        self.arithmetic = Stopwatch()
+        self._data, self.arithmetic, self.child_seconds = data, Stopwatch(), 0.0
 
     def __getstate__(self) -> dict[str, object]:
         """Leave out open models, which cannot be copied to another process. It opens them itself."""
@@ -159,13 +178,43 @@ class EngineLearner:
         return {name: value for name, value in vars(self).items() if name not in opened}
 
     @property
+    @abstractmethod
     def engine(self) -> str:
         """Name of the software that trains, as events contain it."""
-        return self._choice.maker.label
 
     def at_once(self, spec: TaskSpec) -> int:
         """Return how many users it trains in one call, if a round with these settings has so many."""
         return 1
+
+    @abstractmethod
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Train the tasks of a round, and yield their updates in the same order."""
+
+    @abstractmethod
+    def scores(self, model: Vector) -> Scores:
+        """Return the scores of the model with these trainable parameters."""
+
+    def cpu_seconds(self, jobs: float, total: float) -> CpuSeconds:
+        """Return the CPU time of this process and its child, given the time of its jobs and its total."""
+        return CpuSeconds(*(seconds + self.child_seconds for seconds in (self.arithmetic.seconds, jobs, total)))
+
+
+class EngineLearner(Learner):
+    """Trains one user after the other, with the same engine and the same bits as a native client."""
+
+    scored_values = BATCH_VALUES
+    """Most values in a batch of held-out examples."""
+
+    def __init__(self, data: RunData) -> None:
+        super().__init__(data)
+        self._manifest = data.graph
+        self._task_type = open_task_type(data.task_type, self._manifest.model)
+        self._choice = choose(offered=self._manifest.offered)
+
+    @property
+    def engine(self) -> str:
+        """Name of the software that trains, as events contain it."""
+        return self._choice.maker.label
 
     @cached_property
     def _model(self) -> RememberedFeatures:
@@ -243,7 +292,7 @@ class ManyUsersLearner(EngineLearner):
 
     def __init__(self, data: RunData) -> None:
         super().__init__(data)
-        if STEP not in data.manifest.offered:
+        if STEP not in data.graph.offered:
             raise TogetherError(
                 f"the artifacts in {data.folder} cannot train users together",
                 hint="build them again, or omit --together",

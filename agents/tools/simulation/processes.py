@@ -5,12 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 import pickle
+import queue
 import resource
 import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+import threading
+import traceback
+from collections.abc import Callable, Iterator, Sequence
 from multiprocessing.connection import Connection
 from pathlib import Path
 from types import ModuleType
@@ -18,13 +21,22 @@ from typing import Any
 
 import cloudpickle
 
-ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"), "1")
-"""Environment in which numerical libraries use one core, because each core has its own worker."""
-_PROGRAM = """import sys
-descriptors, sys.path[:], sys.argv[1:] = sys.argv[1].split(), sys.argv[2:], []
-from fedbus.agents.tools.simulation.workers import work_on_copy
-work_on_copy(*map(int, descriptors))"""
+from fedbus.agents.runtime.machine import ONE_THREAD
+from fedbus.bus.errors import FedbusError
+
+_PROGRAM = """import pkgutil, sys
+(function, *descriptors), sys.path[:], sys.argv[1:] = sys.argv[1].split(), sys.argv[2:], []
+pkgutil.resolve_name(function)(*map(int, descriptors))"""
 """The program of a fresh worker. It takes over its parent's module path before it imports fedbus."""
+
+
+class WorkerFailedError(FedbusError):
+    """A worker process of a simulation ended, or an error occurred in it, which the message contains.
+
+    After exit code -9, its memory was probably exhausted: use fewer workers.
+    """
+
+    code = "worker_failed"
 
 
 class Mailbox:
@@ -79,13 +91,17 @@ def allow_more_files(count: int) -> None:
 class FreshProcess:
     """A worker in a new Python process, with the methods of a process of ``multiprocessing``.
 
+    It calls ``function`` with the descriptors of the connection and the mailboxes.
     It starts a new session, so Ctrl-C does not reach it. Its child processes end with it.
     """
 
-    def __init__(self, connection: Connection, mailboxes: Sequence[Mailbox]) -> None:
+    def __init__(
+        self, function: Callable[..., None], connection: Connection, mailboxes: Sequence[Mailbox] = ()
+    ) -> None:
         descriptors = [connection.fileno(), *(mailbox.descriptor for mailbox in mailboxes)]
+        call = " ".join(map(str, (f"{function.__module__}:{function.__name__}", *descriptors)))
         self._process = subprocess.Popen(
-            [sys.executable, "-u", "-c", _PROGRAM, " ".join(map(str, descriptors)), *map(str, sys.path)],
+            [sys.executable, "-u", "-c", _PROGRAM, call, *map(str, sys.path)],
             pass_fds=descriptors,
             stdin=subprocess.DEVNULL,
             env=os.environ | ONE_THREAD,
@@ -107,6 +123,33 @@ class FreshProcess:
     def kill(self) -> None:
         """Kill the process."""
         self._process.kill()
+
+
+def messages_of(connection: Connection) -> Iterator[bytes]:
+    """Return the messages for a worker. Its process ends when the other side is closed, also during a job."""
+    messages = queue.SimpleQueue[bytes]()
+
+    def receive() -> None:
+        with contextlib.suppress(EOFError, OSError):
+            while True:
+                messages.put(connection.recv_bytes())
+        if os.getpgrp() == os.getpid():
+            # A fresh worker also ends the processes that a training function has started.
+            os.killpg(0, signal.SIGTERM)
+        os._exit(0)
+
+    threading.Thread(target=receive, daemon=True).start()
+    return iter(messages.get, None)
+
+
+def outcome_of(work: Callable[..., object], *arguments: object) -> object:
+    """Return the result of a worker's job, or its error as a FedbusError."""
+    try:
+        return work(*arguments)
+    except FedbusError as error:
+        return error
+    except Exception:
+        return WorkerFailedError(f"a worker process failed:\n{traceback.format_exc()}")
 
 
 def copy_of(value: object) -> bytes:

@@ -19,10 +19,12 @@ import numpy as np
 
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.learning.limits import OUTLIER_NORM
+from fedbus.agents.core.learning.score_sums import PooledSums
 from fedbus.agents.core.learning.scores import ModelScores, details_of, evaluation_of
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.run_protection import protection_of
+from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.rounds.update_checks import norm_problem
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
@@ -42,11 +44,11 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
 from fedbus.agents.runtime.driver import Driver, without_waiting
+from fedbus.agents.runtime.pooling import evaluation_of_means
 from fedbus.agents.runtime.run_control.run_sources import user_name
-from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals, Crew
+from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals, Crew, ScoringCrew
 from fedbus.agents.tools.simulation.helpers import SimulatedHelpers
-from fedbus.agents.tools.simulation.learner import RoundInputs, Vector
-from fedbus.agents.tools.simulation.workers import Elastic
+from fedbus.agents.tools.simulation.learner import RoundInputs, Scores, Vector
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
@@ -141,7 +143,10 @@ class SimulatedRun(Driver):
         self._aggregator = RunAggregation(started)
         self._updates: dict[int, bytes] = {}
         """Submitted updates that the aggregation still has to add, by sequence."""
-        self._waiting_bytes = 0
+        self._waiting_bytes = self._submitted = 0
+        """The size of these updates, and the number of all that were submitted since the last ones were added."""
+        self._summed: list[PendingUpdate] = []
+        """The updates whose partial sum is still to come."""
         first = [user.state for user in dataset.users if user.state is not None]
         self._states = _KeptStates(objects, first, keeps_all=keeps_updates)
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
@@ -251,14 +256,23 @@ class SimulatedRun(Driver):
         """Publish the tasks of a round, and begin to train them."""
         for task in tasks:
             self._publish(task)
-        plan = self._aggregator.rounds[tasks[0].round].required_plan()
+        aggregation, config = self._aggregator.rounds[tasks[0].round], self._started.config
+        plan = aggregation.required_plan()
+        needs_each = self._keeps_updates or self._arrivals.is_virtual or config.clip_to_median is not None
         spec = TaskSpec.model_validate_json(self._objects.read(plan.spec))
         control = None if spec.control is None else self._model(spec.control)
         states = self._states.begin(tasks, self._dispatcher.states.all())
         base, seed = self._model(plan.base_model), self._started.config.seed if self._keeps_updates else None
         predicts = self._started.simulated is None or self._started.simulated.has_predictions
         shared = RoundInputs(
-            spec, base, plan.largest_value, control=control, states=states, masks_from=seed, predicts=predicts
+            spec,
+            base,
+            plan.largest_value,
+            control=control,
+            states=states,
+            masks_from=seed,
+            predicts=predicts,
+            summing=config if not needs_each and aggregation.sum.can_merge else None,
         )
         self._arrivals.begin(tasks, shared, self._crew)
 
@@ -282,7 +296,7 @@ class SimulatedRun(Driver):
             round=task.round,
             user=task.user,
             base_model=arrival.base_model,
-            update=reference_to(trained.sha256, len(trained.data), DEFAULT_TYPE),
+            update=reference_to(trained.sha256, trained.summed_bytes or len(trained.data), DEFAULT_TYPE),
             encoding=self._started.config.encoding,
             metrics=self._protection.public_metrics(trained.metrics),
             client=arrival.client,
@@ -296,8 +310,16 @@ class SimulatedRun(Driver):
         # The end of the round may leave such an update out, and the sum cannot give it back without its bytes.
         self._adds_early &= (trained.norm or 0.0) <= OUTLIER_NORM
         self._publish(submitted)
-        self._updates[self._log.last_sequence] = trained.data
-        self._waiting_bytes += len(trained.data)
+        self._submitted += 1
+        if not trained.summed_bytes:
+            self._updates[self._log.last_sequence] = trained.data
+            self._waiting_bytes += len(trained.data)
+            return
+        aggregation = self._aggregator.rounds[task.round]
+        self._summed.append(aggregation.state.counted[task.user])
+        if trained.total:
+            aggregation.sum.merge(self._summed, trained.total)
+            self._summed = []
 
     def _reject(self, arrival: Arrival, attempt: str, code: RejectionCode, reason: str) -> None:
         task = arrival.task
@@ -335,8 +357,8 @@ class SimulatedRun(Driver):
         closed, updates = aggregation.state.closed, self._updates
         if self._adds_early:
             # ``wanted`` would look at all updates of the round each time.
-            new = [pending for pending in aggregation.newest(len(updates)) if pending.sequence in updates]
-            self._updates = {}
+            new = [pending for pending in aggregation.newest(self._submitted) if pending.sequence in updates]
+            self._updates, self._submitted = {}, 0
         elif closed is not None:
             new = aggregation.wanted()
             self._updates = {sequence: data for sequence, data in updates.items() if sequence > closed.through}
@@ -375,7 +397,7 @@ class HeldOutEvaluations:
         started: RunStarted,
         classes: tuple[str, ...],
         objects: MemoryObjects,
-        crew: Elastic,
+        crew: ScoringCrew,
         *,
         keeps_models: bool,
     ) -> None:
@@ -383,7 +405,7 @@ class HeldOutEvaluations:
         self._models = KeptModels(started, objects, keeps_all=keeps_models)
         self._waiting = deque[tuple[int, Ref]]()
         """The models whose evaluation has begun, with their rounds."""
-        self._base: ModelScores | None = None
+        self._base: Scores | None = None
 
     @property
     def are_waiting(self) -> bool:
@@ -404,9 +426,17 @@ class HeldOutEvaluations:
         scores = self._base if is_base else self._crew.scores()
         assert scores is not None, "the base model is evaluated first"
         base = self._base = self._base or scores
+        self._models.fold(evaluated := self._event(number, model, base, scores))
+        return evaluated
+
+    def _event(self, number: int, model: Ref, base: Scores, scores: Scores) -> ModelEvaluated:
+        if isinstance(scores, PooledSums):
+            assert isinstance(base, PooledSums)
+            return evaluation_of_means(self._started, number, model.sha256, base, scores)
+        assert isinstance(base, ModelScores)
         details = details_of(self._classes, base, scores)
         ref = self._objects.add(details.model_dump_json().encode(), JSON_TYPE)
-        evaluated = evaluation_of(
+        return evaluation_of(
             self._started.run,
             number,
             model.sha256,
@@ -416,8 +446,6 @@ class HeldOutEvaluations:
             best_by=self._started.config.best_by,
             classes=self._classes,
         )
-        self._models.fold(evaluated)
-        return evaluated
 
 
 class KeptModels:

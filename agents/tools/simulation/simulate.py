@@ -7,10 +7,13 @@ so a population can be much larger than a dataset.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from contextlib import ExitStack
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
 from typing import Any, TypeVar
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
@@ -23,26 +26,33 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
+from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_setup import publish_start, put_artifacts
 from fedbus.agents.runtime.run_control.run_sources import AnySources, RunSources, StoredSources, user_name
-from fedbus.agents.tools.simulation.arrivals import Arrivals, InOrder, VirtualTime
+from fedbus.agents.tools.simulation.arrivals import Arrivals, InOrder, ScoringCrew, VirtualTime
+from fedbus.agents.tools.simulation.cluster.connection import connect
+from fedbus.agents.tools.simulation.cluster.crew import ClusterCrew
+from fedbus.agents.tools.simulation.cluster.parcels import Parcels
+from fedbus.agents.tools.simulation.code_learner import CodeLearner
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
 from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
-from fedbus.agents.tools.simulation.devices_by_name import open_fleet
-from fedbus.agents.tools.simulation.engine_choice import torch_device
-from fedbus.agents.tools.simulation.learner import EngineLearner, ManyUsersLearner, RunData
+from fedbus.agents.tools.simulation.devices_by_name import open_fleet, with_files
+from fedbus.agents.tools.simulation.engine_choice import named_device, torch_device
+from fedbus.agents.tools.simulation.learner import EngineLearner, Learner, ManyUsersLearner, RunData
 from fedbus.agents.tools.simulation.run import HeldOutEvaluations, Restart, SimulatedRun
 from fedbus.agents.tools.simulation.time_shares import TimeShares
 from fedbus.agents.tools.simulation.workers import Elastic
-from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest, load_manifest
+from fedbus.artifacts.code_manifest import parse_manifest
+from fedbus.artifacts.manifest import TRAINABLE, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
 
@@ -82,6 +92,9 @@ class SimulationOptions:
             an event, so the log has no events about this user.
         restarts: agents that crash and start again during the run, for tests. They need the updates.
         watch: called with each event.
+        cluster: the Dask cluster whose workers train and evaluate, as ``connect`` takes it.
+        labels: the labeller's events, if another machine has labelled the run.
+        files: where this machine has the files that ``devices`` names.
     """
 
     workers: int | None = None
@@ -97,6 +110,10 @@ class SimulationOptions:
     pooled: DecodedDataset | None = None
     restarts: Sequence[Restart] = ()
     watch: Callable[[Stored], object] | None = None
+
+    cluster: object = None
+    labels: Sequence[Payload] = ()
+    files: Mapping[str, Path] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -128,7 +145,12 @@ def simulate(
         FedbusError: artifacts or data are missing or damaged, or a setting is unknown.
     """
     check_workers(options.workers)
-    device = torch_device(options.engine, options.device, options.devices)
+    device = (named_device if options.cluster else torch_device)(options.engine, options.device, options.devices)
+    code = copies.code if copies else _files(sources).code
+    if code and (device or options.together or options.train):
+        raise SimulationRefusedError("own code replaces the engine", hint="omit together, engine, device and train")
+    if config.code_digest and not (code or config.sites):
+        raise SimulationRefusedError("the settings have the digest of own code, but no file", hint="add `sources.code`")
     if device and options.train is not None:
         raise SimulationRefusedError("a training function replaces the engine", hint="omit engine and device, or train")
     if options.own_data and options.train is None:
@@ -140,13 +162,55 @@ def simulate(
             "the data of edge sites do not leave them, so they cannot take part in a simulation",
             hint="simulate with the other users, or start a live run: fedbus run start",
         )
+    with ExitStack() as stack:
+        if code:
+            stack.callback(code.close)
+        cluster = stack.enter_context(connect(options.cluster, options.workers)) if options.cluster else None
+
+        def crew_for(data: RunData) -> ScoringCrew:
+            learner = partial(_learner, config, options.train, device, options.together)
+            if cluster is None:
+                # Neither CUDA nor the threads of torch survive a fork.
+                most = 1 if device else options.workers or available_cores()
+                return stack.enter_context(Elastic(learner(data, code), most))
+            parcels = Parcels()
+            return ClusterCrew(
+                cluster, partial(learner, parcels.data(data), code and parcels.code(code)), parcels, device
+            )
+
+        return _carry_out(run, config, sources, options, copies, crew_for)
+
+
+def _learner(
+    config: RunConfig, train: TrainUser | None, device: str | None, together: bool, data: RunData, code: OwnCode | None
+) -> Learner:
+    if code:
+        return CodeLearner(data, code, config)
+    if train is not None:
+        return CustomLearner(data, train, keeps_states=config.asynchronous is None)
+    if opened := torch_device(None, device):
+        # Imported here, because torch is optional and loads slowly.
+        from fedbus.agents.tools.simulation.torch_learner import TorchLearner
+
+        return TorchLearner(data, opened)
+    return ManyUsersLearner(data) if together else EngineLearner(data)
+
+
+def _carry_out(
+    run: str,
+    config: RunConfig,
+    sources: AnySources,
+    options: SimulationOptions,
+    copies: CopiedSources | None,
+    crew_for: Callable[[RunData], ScoringCrew],
+) -> SimulatedBus:
     folder = copies.artifacts if copies else _files(sources).artifacts
     devices = options.devices or (PHONES if _needs_time(config) else "")
-    arrivals = _arrivals(config, devices, options.starts_at)
+    arrivals = _arrivals(config, devices, options)
     simulated = Simulated(
         devices=devices[:500] if isinstance(devices, str) else type(devices).__name__,
-        has_reports=options.train is None or not protection_of(config).has_reports,
-        has_predictions=options.predictions or bool(reason_for_predictions(config)),
+        has_reports=not (options.train or config.code_digest) or not protection_of(config).has_reports,
+        has_predictions=(options.predictions and not config.code_digest) or bool(reason_for_predictions(config)),
     )
     log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
     has_data = not options.own_data and options.pooled is None
@@ -155,37 +219,26 @@ def simulate(
     bus = MemoryBus(log, objects)
     if options.own_data:
         started = run_to_end(_start_population(bus, run, config, _files(sources), simulated))
-    elif options.pooled is not None:
+    elif options.pooled is not None or (isinstance(sources, RunSources) and not sources.datasets):
         started = run_to_end(begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated))
     else:
-        started = run_to_end(start_and_label(bus, run, config, sources, simulated))
+        started = run_to_end(start_and_label(bus, run, config, sources, simulated, options.labels))
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
-    manifest = ArtifactManifest.model_validate_json(objects.read(started.artifacts))
-    data = RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled)
-    if options.train is not None:
-        learner: EngineLearner = CustomLearner(data, options.train, keeps_states=config.asynchronous is None)
-    elif device:
-        # Imported here, because torch is optional and loads slowly.
-        from fedbus.agents.tools.simulation.torch_learner import TorchLearner
-
-        learner = TorchLearner(data, device)
-    else:
-        learner = ManyUsersLearner(data) if options.together else EngineLearner(data)
-    # Neither CUDA nor the threads of torch survive a fork.
-    with Elastic(learner, 1 if device else options.workers or available_cores()) as crew:
-        simulation = SimulatedRun(
-            log,
-            objects,
-            dataset,
-            arrivals,
-            crew,
-            HeldOutEvaluations(started, dataset.classes, objects, crew, keeps_models=options.keeps_updates),
-            keeps_updates=options.keeps_updates,
-            watch=options.watch,
-            has_data=has_data,
-            restarts=options.restarts,
-        )
-        return SimulatedBus(started, simulation.finish(), bus, crew.time_shares())
+    manifest = parse_manifest(config.kind, objects.read(started.artifacts))
+    crew = crew_for(RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled))
+    simulation = SimulatedRun(
+        log,
+        objects,
+        dataset,
+        arrivals,
+        crew,
+        HeldOutEvaluations(started, dataset.classes, objects, crew, keeps_models=options.keeps_updates),
+        keeps_updates=options.keeps_updates,
+        watch=options.watch,
+        has_data=has_data,
+        restarts=options.restarts,
+    )
+    return SimulatedBus(started, simulation.finish(), bus, crew.time_shares())
 
 
 def check_workers(workers: int | None) -> None:
@@ -216,16 +269,17 @@ def _waits_for_all(config: RunConfig) -> bool:
     return config.asynchronous is None and config.quorum.fraction == 1
 
 
-def _arrivals(config: RunConfig, devices: str | Fleet, starts_at: datetime | None) -> Arrivals:
+def _arrivals(config: RunConfig, devices: str | Fleet, options: SimulationOptions) -> Arrivals:
     if not devices:
         return InOrder()
-    fleet = open_fleet(devices, config.seed) if isinstance(devices, str) else devices
+    if isinstance(fleet := devices, str):
+        fleet = open_fleet(with_files(fleet, lambda name: str(options.files.get(name, name))), config.seed)
     if isinstance(fleet, SimulatedFleet) and fleet.spec.dropout and _waits_for_all(config):
         raise SimulationRefusedError(
             f"devices drop out of {fleet.spec.dropout:.0%} of their tasks, and the rounds wait for all updates",
             hint="use a lower quorum, such as 0.8, or devices with dropout=0",
         )
-    return VirtualTime(fleet, starts_at or datetime.now(UTC).replace(microsecond=0))
+    return VirtualTime(fleet, options.starts_at or datetime.now(UTC).replace(microsecond=0))
 
 
 def _files(sources: AnySources) -> RunSources:
@@ -237,12 +291,20 @@ def _files(sources: AnySources) -> RunSources:
 
 
 async def start_and_label(
-    bus: MemoryBus, run: str, config: RunConfig, sources: AnySources, simulated: Simulated
+    bus: MemoryBus,
+    run: str,
+    config: RunConfig,
+    sources: AnySources,
+    simulated: Simulated,
+    labels: Sequence[Payload] = (),
 ) -> RunStarted:
-    """Start the run and label its examples."""
+    """Start the run, and label its examples unless ``labels`` has the labeller's events."""
     started = await begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated)
     (stored,) = bus.log
-    await Labeller(bus, LabellerSettings()).handle(stored)
+    for labelled in labels:
+        bus.log.append(labelled, cause=stored)
+    if not labels:
+        await Labeller(bus, LabellerSettings()).handle(stored)
     for event in bus.log.without_envelopes():
         if isinstance(event.event.data, RunFinished):
             raise SimulationRefusedError(event.event.data.reason)

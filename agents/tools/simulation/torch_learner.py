@@ -32,16 +32,14 @@ class TorchLearner(ManyUsersLearner):
     """A GPU needs large batches: these are a hundred images of 224 x 224 pixels."""
 
     def __init__(self, data: RunData, device: str) -> None:
-        if STEP not in data.manifest.offered:
+        if STEP not in data.graph.offered:
             raise EngineUnavailableError(
                 f"the artifacts in {data.folder} have no training step, which the engine torch runs",
                 hint="build them again, or omit --engine and --device",
             )
         super().__init__(data)
         self._label = describe(torch.device(device))[:64]
-        self._torch = self.arithmetic.timed_engine(
-            TorchEngine(data.manifest, data.paths_of(STEP), torch.device(device))
-        )
+        self._torch = self.arithmetic.timed_engine(TorchEngine(data.graph, data.paths_of(STEP), torch.device(device)))
 
     @property
     def engine(self) -> str:
@@ -78,9 +76,9 @@ class _Remembering(RememberedFeatures):
 
     def __init__(self, engine: Any, data: RunData, label: str) -> None:
         super().__init__(engine, None)
-        files = data.manifest.files_of(STEP)
-        assert data.manifest.step is not None
-        self._shape, self.has_frozen_layers = data.manifest.step.features, "prefix" in files
+        files = data.graph.files_of(STEP)
+        assert data.graph.step is not None
+        self._shape, self.has_frozen_layers = data.graph.step.features, "prefix" in files
         layers = [label, *(files[role].sha256 for role in ("prefix", "weights") if role in files)]
         self._digest = hashlib.sha256(" ".join(layers).encode()).digest()
         self._store = shared_features() if self.has_frozen_layers else None

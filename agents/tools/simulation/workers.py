@@ -14,12 +14,9 @@ import logging
 import multiprocessing
 import os
 import pickle
-import queue
 import signal
 import sys
-import threading
 import time
-import traceback
 import warnings
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -29,12 +26,20 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import Any, NamedTuple
 
-from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainingFunctionError
-from fedbus.agents.tools.simulation.learner import EngineLearner, RoundInputs, TrainedUpdate, Vector
-from fedbus.agents.tools.simulation.processes import ONE_THREAD, FreshProcess, Mailbox, allow_more_files, copy_of
+from fedbus.agents.runtime.machine import ONE_THREAD, available_cores
+from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError
+from fedbus.agents.tools.simulation.learner import Learner, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.partial_sums import train_and_sum
+from fedbus.agents.tools.simulation.processes import (
+    FreshProcess,
+    Mailbox,
+    WorkerFailedError,
+    allow_more_files,
+    copy_of,
+    messages_of,
+    outcome_of,
+)
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch, TimeShares
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import keep_freed_memory
@@ -54,19 +59,12 @@ JOBS_AHEAD = 2
 """Jobs that a worker has at a time, so that it never waits for the next one."""
 JOB_BYTES = 1 << 24
 """Most bytes of updates in the result of a job, unless one call of the engine trains more users."""
+SUMMED_USERS = 16
+"""Users that a job may have with any model, if it returns their sum."""
 END_S = 5.0
 """Seconds until a worker that does not end is killed."""
 CHECK_S = 1.0
 """Seconds between checks whether the workers still run. A process that one has started can keep its connection open."""
-
-
-class WorkerFailedError(FedbusError):
-    """A worker process of a simulation ended, or an error occurred in it, which the message contains.
-
-    After exit code -9, its memory was probably exhausted: use fewer workers.
-    """
-
-    code = "worker_failed"
 
 
 class _NotCopiedError(Exception):
@@ -83,14 +81,14 @@ class Elastic:
         most: the largest number of workers. With 1, all work stays in this process.
     """
 
-    def __init__(self, learner: EngineLearner, most: int) -> None:
+    def __init__(self, learner: Learner, most: int) -> None:
         self._learner, self._most, self._cores = learner, most, min(most, available_cores())
         self._models = deque[Vector]()
         """The models to evaluate in this process."""
         self._workers: _Workers | None = None
         self._was_long = False
         """Whether the last round in this process took so long that workers should train the next one."""
-        self._forks = not isinstance(learner, CustomLearner)
+        self._forks = learner.forks
         self._total_s, self._has_scored = 0.0, False
         self._running = contextlib.ExitStack()
         self._jobs, self._scoring = Stopwatch(), Stopwatch()
@@ -110,7 +108,7 @@ class Elastic:
 
     def time_shares(self) -> TimeShares:
         """Return what the cores have done so far."""
-        own = CpuSeconds(self._learner.arithmetic.seconds, self._jobs.seconds, time.process_time() - self._cpu_before_s)
+        own = self._learner.cpu_seconds(self._jobs.seconds, time.process_time() - self._cpu_before_s)
         processes = [own, *(self._workers.cpu_seconds if self._workers else ())]
         return TimeShares.of(time.monotonic() - self._began_at, self._cores, processes)
 
@@ -137,7 +135,7 @@ class Elastic:
             ready = self._jobs.timed(_next_updates)(updates, at_once)
             took_s = clock() - started
             done, spent_s, self._total_s = done + len(ready), spent_s + took_s, self._total_s + took_s
-            pays = spent_s > ALONE_S and (self._forks or self._total_s > FRESH_AFTER_S)
+            pays = spent_s > ALONE_S and (self._forks or self._total_s > FRESH_AFTER_S + self._learner.start_s)
             self._was_long = self._most > 1 and (self._was_long or (pays and len(tasks) > 1))
             yield from ready
             if self._was_long and done < len(tasks):
@@ -173,7 +171,7 @@ class Elastic:
         else:
             self._models.append(model)
 
-    def scores(self) -> ModelScores:
+    def scores(self) -> Scores:
         """Return the result of the oldest evaluation, and wait for it."""
         if self._workers:
             return self._workers.scores()
@@ -251,7 +249,7 @@ class _Workers:
         _NotCopiedError: the learner cannot be pickled, or a fresh worker cannot load it.
     """
 
-    def __init__(self, learner: EngineLearner, count: int, *, forks: bool) -> None:
+    def __init__(self, learner: Learner, count: int, *, forks: bool) -> None:
         self._learner = learner
         self._waiting = deque[tuple[int, _Training | Vector]]()
         self._workers: dict[Connection, _Worker] = {}
@@ -294,7 +292,7 @@ class _Workers:
         for _ in range(count):
             (here, there), mailboxes = multiprocessing.Pipe(), self._new_mailboxes()
             with there:
-                self._workers[here] = _Worker(FreshProcess(there, mailboxes), cycle(mailboxes))
+                self._workers[here] = _Worker(FreshProcess(work_on_copy, there, mailboxes), cycle(mailboxes))
         for connection in self._workers:
             with self._explained(connection):
                 connection.send_bytes(copy)
@@ -329,7 +327,7 @@ class _Workers:
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks, ``at_once`` in a call. The result yields their updates in order, and waits."""
-        most = JOB_BYTES // shared.base.nbytes
+        most = max(JOB_BYTES // shared.base.nbytes, SUMMED_USERS if shared.summing else 0)
         parts = (tasks[part] for part in shrinking_parts(len(tasks), len(self._workers), at_once, most))
         jobs = [self._begin(_Training(part, shared, shared.states_of(part))) for part in parts]
         self._hand_out()
@@ -340,9 +338,9 @@ class _Workers:
         self._evaluations.append(self._begin(model))
         self._hand_out()
 
-    def scores(self) -> ModelScores:
+    def scores(self) -> Scores:
         """Return the result of the oldest evaluation, and wait for it."""
-        scores: ModelScores = self._result(self._evaluations.popleft())
+        scores: Scores = self._result(self._evaluations.popleft())
         return scores
 
     def _begin(self, job: _Training | Vector) -> int:
@@ -434,7 +432,7 @@ def work_on_copy(descriptor: int, *mailboxes: int) -> None:
 
 
 def _work(
-    connection: Connection, mailboxes: Sequence[Mailbox], learner: EngineLearner, inherited: Sequence[Connection] = ()
+    connection: Connection, mailboxes: Sequence[Mailbox], learner: Learner, inherited: Sequence[Connection] = ()
 ) -> None:
     """Carry out jobs until the simulation closes the connection."""
     # Ctrl-C reaches all processes of the terminal. The simulation ends its workers itself.
@@ -445,43 +443,23 @@ def _work(
     use_one_thread()
     # The garbage collector would copy the pages of all inherited objects.
     gc.freeze()
-    announced = queue.SimpleQueue[bytes]()
-    threading.Thread(target=_receive, args=(connection, announced), daemon=True).start()
-    shared, jobs, learner.arithmetic.seconds = None, Stopwatch(), 0.0
+    shared, jobs, learner.arithmetic.seconds, learner.child_seconds = None, Stopwatch(), 0.0, 0.0
 
     @jobs.timed
     def result_of(job: _Training | Vector) -> object:
         nonlocal shared
-        try:
-            if not isinstance(job, _Training):
-                return learner.scores(job)
-            shared = job.shared or shared
-            assert shared is not None
-            return list(learner.train(job.tasks, replace(shared, states=job.states)))
-        except FedbusError as error:
-            return error
-        except Exception:
-            return WorkerFailedError(f"a worker process failed:\n{traceback.format_exc()}")
+        if not isinstance(job, _Training):
+            return learner.scores(job)
+        shared = job.shared or shared
+        assert shared is not None
+        return train_and_sum(learner, job.tasks, replace(shared, states=job.states))
 
-    for mailbox in cycle(mailboxes):
-        announced.get()
-        result = result_of(mailbox.get())
-        problem = mailbox.put((result, CpuSeconds(learner.arithmetic.seconds, jobs.seconds, time.process_time())))
+    for _, mailbox in zip(messages_of(connection), cycle(mailboxes)):
+        result = outcome_of(result_of, mailbox.get())
+        problem = mailbox.put((result, learner.cpu_seconds(jobs.seconds, time.process_time())))
         del result
         with contextlib.suppress(ConnectionError):
             connection.send_bytes(problem.encode())
-
-
-def _receive(connection: Connection, announced: queue.SimpleQueue[bytes]) -> None:
-    """Pass on the announcements of jobs, and end the process when the simulation has ended, also during a job."""
-    try:
-        while True:
-            announced.put(connection.recv_bytes())
-    except (EOFError, OSError):
-        if os.getpgrp() == os.getpid():
-            # A fresh worker also ends the processes that a training function has started.
-            os.killpg(0, signal.SIGTERM)
-        os._exit(0)
 
 
 def use_one_thread() -> None:

@@ -10,19 +10,14 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from pydantic import ValidationError
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
-from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
-from fedbus.agents.core.schemas.results import MAX_METRICS
+from fedbus.agents.core.schemas.real_users import Problem, UserSums
 from fedbus.agents.runtime.own_code.process import TIME_LIMIT_S, CodeProcess
+from fedbus.agents.runtime.own_code.results import finite_means, layout_of, sums_of, update_in
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source
 from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
-from fedbus.artifacts.code_manifest import CodeTensor
-from fedbus.artifacts.manifest import TrainableTensor
 
-_LARGEST = float(np.finfo(np.float32).max)
-_COUNTER = (), "int64"
 log = logging.getLogger(__name__)
 
 
@@ -44,10 +39,6 @@ def check_options(setup: SiteSetup, process: CodeProcess) -> None:
             "--held-out has no effect, because your code reads the data and does not ask for it",
             hint='define load(path, held_out), or read context.node_config["held-out-path"] in a Flower app',
         )
-
-
-def _dtype(tensor: TrainableTensor) -> str:
-    return tensor.dtype if isinstance(tensor, CodeTensor) else "float32"
 
 
 class CodeLearner:
@@ -82,8 +73,7 @@ class CodeLearner:
                 site=self._run.site,
                 sites=sorted(config.sites),
                 params=config.params,
-                shapes={tensor.name: tensor.shape for tensor in tensors},
-                dtypes={tensor.name: _dtype(tensor) for tensor in tensors},
+                **layout_of(tensors),
             )
             if (parts := self._examples) is None:
                 check_options(setup, process)
@@ -132,18 +122,9 @@ class CodeLearner:
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
         """Train on all training examples."""
         reply = self._do("train", parameters, task)
-        delta, state = reply["parameters"], reply["state"]
-        if task.spec.has_control and state is not None and len(state) != len(delta):
-            raise SiteProblemError("wrong_shape", f"with scaffold, train must return a state of {len(delta)} values")
-        with np.errstate(all="ignore"):
-            delta -= parameters
-        for tensor in self._run.manifest.trainable:
-            # The batch norms of torch count their steps, and a thousand steps exceed the limit of an update's values.
-            # The arrays of Flower's NumPyClient have numbers as names.
-            name = tensor.name
-            if name.endswith("num_batches_tracked") or (name.isdigit() and (tensor.shape, _dtype(tensor)) == _COUNTER):
-                delta[tensor.span] = 0
-        return Trained(delta, self.sizes[0] or reply["examples"], None if state is None else state.tobytes())
+        with as_site_problem():
+            delta, state = update_in(reply, parameters, self._run.manifest.trainable, has_control=task.spec.has_control)
+        return Trained(delta, self.sizes[0] or reply["examples"], state)
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
         """Return the code's means without those that are undefined, or else the graph's results."""
@@ -155,18 +136,12 @@ class CodeLearner:
             return "no_evaluate"
         if (examples := self.sizes[1] or reply["examples"]) < 1:
             return "too_few"
-        means = {name: mean for name, mean in reply["means"].items() if abs(mean) <= _LARGEST}
+        means = finite_means(reply)
         for name in sorted(reply["means"].keys() - means.keys() - self._undefined):
             log.warning("%s: scores leave out %s while it is not a finite number", self._run.started.run, name)
             self._undefined.add(name)
-        try:
-            return UserSums(parts=(ScoreSums(examples=examples, means=means),)) if means else "not_finite"
-        except ValidationError:
-            raise SiteProblemError(
-                "wrong_shape",
-                f"evaluate returned too many means, or an invalid name: {list(means)[: MAX_METRICS + 1]}",
-                hint=f"return at most {MAX_METRICS}; a name is a letter and up to 63 letters, digits, spaces or _./@-",
-            ) from None
+        with as_site_problem():
+            return sums_of(means, examples) if means else "not_finite"
 
     def save(self, parameters: Vector, folder: Path) -> None:
         """Call the code's ``save``, if it has one."""

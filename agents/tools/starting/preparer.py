@@ -43,11 +43,13 @@ from fedbus.agents.runtime.run_control.run_file import (
     sources_in,
 )
 from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.tools.starting.code_run import read_code, with_code
 from fedbus.agents.tools.starting.raw_sources import check_labels, is_raw, label_held_out, prepare_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
 from fedbus.agents.tools.starting.site_run import prepare_at_sites
 from fedbus.agents.tools.starting.visitor_run import prepare_for_visitors
+from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.dataset import MANIFEST_NAME, load_dataset
 from fedbus.data.errors import PreparationError
@@ -97,11 +99,16 @@ class RunPreparer:
             prepare = prepare_for_visitors if has_visitors else prepare_at_sites
             before_labels(run := prepare(request, self._new_folder(), self._listener))
             return run
-        settings, conventions = self.fit(request), request.conventions
+        request, code = read_code(request)
+        check_sources(request)
+        # Code that reads the data needs no datasets.
+        settings = convert_counts(request.settings) if code and code.data else self.fit(request)
+        conventions = request.conventions
         if conventions.always_recommends or request.source("model"):
             settings = self._recommend(replace(request, settings=settings))
         resolve = resolve_choices if conventions.stores_defaults else resolve_settings
         run = resolve(settings, request.folder, request.origin)
+        run = with_code(run, code) if code else run
         before_labels(run)
         config, sources = run.config, run.sources
         if isinstance(sources, RunSources) and sources.evaluated_on in self._unlabelled:
@@ -122,7 +129,7 @@ class RunPreparer:
     def fit_shared(self, request: RunRequest) -> dict[str, Any]:
         """Fit the settings that the runs of an experiment share. Raw data stay, because runs can label differently."""
         settings = dict(request.settings)
-        if not is_raw(request.source("data")):
+        if not is_raw(request.source("data")) and request.source("code") is None:
             return self.fit(request)
         if not request.conventions.converts_counts:
             return settings
@@ -171,14 +178,15 @@ class RunPreparer:
     def _fitting(self, request: RunRequest, data: Path) -> dict[str, Any]:
         """Return the artifacts and the partition that a prepared dataset needs and the request lacks, by path."""
         settings, is_reluctant = request.settings, request.conventions.prefers_default_partition
-        has_artifacts = "artifacts" in settings["sources"]
+        has_artifacts, has_own_model = "artifacts" in settings["sources"], settings.get("kind") == OWN_CODE
+        is_reluctant &= request.source("code") is None
         if is_reluctant and (has_artifacts or not (data / MANIFEST_NAME).is_file()):
             return {}
         if not (data / MANIFEST_NAME).is_file():
             # This raises an error that explains what the folder has instead.
             load_dataset(data)
         partition = {} if is_reluctant else self._partition(request, data)
-        if has_artifacts:
+        if has_artifacts or has_own_model:
             return partition
         if data not in self._artifacts:
             check_before_data(settings)
@@ -244,7 +252,10 @@ def check_sources(request: RunRequest) -> None:
     if request.settings.get("visitors"):
         raise WrongUsageError("only a live run can have visitors", hint="use fedbus run start")
     for name in filter(request.source, SITE_SOURCES):
-        raise WrongUsageError(f"`sources.{name}` is only for runs at sites", hint="name them with `sites`")
+        if request.is_live or name == "like":
+            raise WrongUsageError(f"`sources.{name}` is only for runs at sites", hint="name them with `sites`")
+        if request.source("code") is None:
+            raise WrongUsageError(f"`sources.{name}` is for own code", hint="add `sources.code`")
     if request.source("model") is None:
         return
     if request.source("artifacts"):

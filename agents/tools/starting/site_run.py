@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.settings import SettingsConflictError
@@ -12,7 +13,8 @@ from fedbus.agents.core.schemas.setting_list import SourcesSpec, all_settings, f
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.own_code.model import code_digest, code_functions, write_initial
+from fedbus.agents.runtime.own_code.model import write_initial
+from fedbus.agents.runtime.own_code.source import Source, read_source
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
@@ -37,14 +39,9 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
             f"a run at sites cannot have `{all_settings()[path].key}`: each site trains on all its own examples",
             hint="leave it out; a site names its data in fedbus site join",
         )
-    settings = tables_merged({"training": {"select": "all"}}, request.settings)
-    if code := _code_of(request):
-        if code.startswith(_FLOWER) and (rates := [it for it in given if it.startswith("training.learning_rate")]):
-            raise WrongUsageError(f"a Flower app would ignore `{rates[0]}`", hint="set its config with `params`")
-        settings = tables_merged({"training": {"epochs": 1}}, settings) | {"code_digest": code_digest(code)}
-    functions = code_functions(code) if code else frozenset()
-    if has_own_model := bool(code and ("initial" in functions or request.source("initial"))):
-        settings = tables_merged({"training": {"learning_rate": LEARNING_RATE}}, settings) | {"kind": OWN_CODE}
+    source = read_source(code) if (code := code_of(request)) else None
+    settings, functions = settings_for_code(request, source), source.functions if source else frozenset[str]()
+    has_own_model = bool(code) and settings.get("kind") == OWN_CODE
     # Find wrong settings before the slow work.
     run = resolve_choices(settings, request.folder, request.origin)
     config, spec, like = run.config, SourcesSpec.model_validate(settings.get("sources", {})), request.source("like")
@@ -52,7 +49,7 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
     if config.criterion.class_name and "evaluate" in functions:
         raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
     fields = {"classes": ()} | (dataset_fields(like) if like else {})
-    python = request.source("python") if spec.python and len(spec.python.parts) > 1 else spec.python
+    python = python_of(request)
     if code and has_own_model:
         if config.has_stop_rule and "evaluate" not in functions:
             raise SettingsConflictError(f"stopping early needs scores, and {code} has no function evaluate")
@@ -80,7 +77,29 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
     return replace(run, sources=sources)
 
 
-def _code_of(request: RunRequest) -> str | None:
+def settings_for_code(request: RunRequest, source: Source | None) -> dict[str, Any]:
+    """Return the settings with training on all examples, and with the defaults and the digest of any own code."""
+    settings = tables_merged({"training": {"select": "all"}}, request.settings)
+    if source is None:
+        return settings
+    if source.app and (rates := [it for it, _ in flat(settings) if it.startswith("training.learning_rate")]):
+        raise WrongUsageError(f"a Flower app would ignore `{rates[0]}`", hint="set its config with `params`")
+    settings = tables_merged({"training": {"epochs": 1}}, settings) | {"code_digest": source.digest}
+    if "initial" in source.functions or request.source("initial"):
+        return tables_merged({"training": {"learning_rate": LEARNING_RATE}}, settings) | {"kind": OWN_CODE}
+    return settings
+
+
+def python_of(request: RunRequest) -> Path | None:
+    """Return the interpreter of the request's code. A name without a folder is searched in ``PATH``."""
+    if (path := request.source("python")) is None:
+        return None
+    given = Path(request.settings["sources"]["python"])
+    return path.expanduser().absolute() if len(given.parts) > 1 else given
+
+
+def code_of(request: RunRequest) -> str | None:
+    """Return the request's code as ``read_source`` takes it."""
     if request.source("code") is None:
         return None
     code = str(request.settings["sources"]["code"])

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import importlib.util
 import os
 import random
 import socket
 import sys
+import time
 import traceback
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
@@ -53,22 +55,22 @@ def _seed(seed: int) -> None:
         sys.modules["torch"].manual_seed(seed)
 
 
-def _open(run: Any) -> Any:
-    run.shapes = {name: tuple(shape) for name, shape in run.shapes.items()}
+def _import(run: Any) -> Any:
+    """Import the code. Return a function that makes the object which answers for one site."""
     _Loader.sources = run.sources
     sys.meta_path.insert(sys.meta_path.index(PathFinder), _Loader)
     sys.path.insert(0, run.folder)
     if run.app:
         from .flower import FlowerApp
 
-        return FlowerApp(run)
-    (path,) = sys.argv[:] = list(run.sources)
+        return FlowerApp
+    (path,) = sys.argv[:] = list(run.sources)[:1]
     name = Path(path).stem
     loader = _Loader(f"own_{name}" if name in sys.modules else name, path)
     spec: Any = importlib.util.spec_from_loader(loader.name, loader)
     module = sys.modules[loader.name] = importlib.util.module_from_spec(spec)
     loader.exec_module(module)
-    return Study(module, run)
+    return functools.partial(Study, module)
 
 
 def _traceback(error: BaseException) -> str:
@@ -82,18 +84,27 @@ def _traceback(error: BaseException) -> str:
 def serve(descriptor: int) -> None:
     """Answer the requests on a socket."""
     os.set_inheritable(descriptor, False)
-    wire, code = Wire(socket.socket(fileno=descriptor)), None
+    wire, code, run = Wire(socket.socket(fileno=descriptor)), None, {}
+    # A simulation selects its users in turn, and each loads its data once.
+    loaded: dict[Any, tuple[Any, dict[str, Any]]] = {}
     with contextlib.suppress(ConnectionError):
         while True:
-            request, reply = SimpleNamespace(**wire.receive()), {}
+            request, reply = SimpleNamespace(**wire.receive()), dict[str, Any]()
             try:
                 _seed(request.seed % 2**32)
                 if request.call == "import":
-                    code = _open(request)
+                    new = _import(request)
+                if request.call in ("import", "select"):
+                    run.update(vars(request))
+                    run["shapes"] = {name: tuple(shape) for name, shape in run["shapes"].items()}
+                    code, reply = loaded.get(run.get("site")) or (new(SimpleNamespace(**run)), {})
                 elif request.call == "torch.load":
                     reply = first_model(importlib.import_module("torch").load(request.path, "cpu", weights_only=True))
                 else:
-                    reply = getattr(code, request.call)(request)
+                    began = time.process_time()
+                    reply = {**getattr(code, request.call)(request), "cpu_s": time.process_time() - began}
+                    if request.call == "load":
+                        loaded[run["site"]] = code, reply
             except WrongResult as error:
                 reply = {"wrong": error.args}
             except BaseException as error:

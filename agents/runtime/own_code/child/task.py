@@ -34,7 +34,7 @@ class UserTask:
         shapes: The name and shape of each trainable tensor, in the order in which the parameters contain them.
         state: What the function returned as the user's state in their previous task, or None.
         control: The server's control variate with the strategy ``scaffold``, or None if it is all zeros.
-        params: The values of the setting ``params``, in a run at sites.
+        params: The values of the setting ``params``, if the function is in the file of ``code``.
     """
 
     user: str

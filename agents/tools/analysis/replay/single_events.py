@@ -212,7 +212,7 @@ class EvaluatorReplay:
             self._models.setdefault(data.round, data.model.sha256)
         if not isinstance(data, ModelEvaluated):
             return data
-        if not 0 < data.round < outcome.first_round:
+        if not (0 < data.round < outcome.first_round or (data.by_code and self._started.config.code_digest)):
             self._check_scores(data, stored, outcome)
         return data.model_copy(update={"model": self._models.get(data.round)})
 

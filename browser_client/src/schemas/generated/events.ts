@@ -125,6 +125,7 @@ export const ModelEvaluated = record({
   details: optional(Ref),
   best_by: withDefault(text(), 'accuracy'),
   users: withDefault(list(text()), []),
+  by_code: withDefault(flag, false),
 });
 export type ModelEvaluated = Checked<typeof ModelEvaluated>;
 

@@ -19,7 +19,7 @@ export const SETTING_HELP = {
   stop_after: 'Complete the run after this many rounds without a better value of the criterion. 0: never.',
   stop_at: 'Complete the run when the criterion reaches this value, such as 0.8 for an accuracy of 80 %. 0: never.',
   sites: 'Train at these invited sites, which keep their data: all, or names with commas between them.',
-  params: 'Values for the sites\' own code, which gets them as task.params.',
+  params: 'Values for own code, which gets them as task.params.',
   skip_alone: 'Sites do not measure what they would reach alone. That halves their work.',
   masked: 'Sites mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3 with the largest --max-update-norm.',
   'quorum.fraction': 'Fraction of a round\'s users whose updates close it. Below 1, the result depends on timing. A round also waits for every connected site.',

@@ -16,8 +16,8 @@ import pytest
 from safetensors.numpy import save_file
 
 from fedbus.agents.runtime.own_code import child
-from fedbus.agents.runtime.own_code.model import code_digest, code_functions
-from fedbus.agents.runtime.own_code.source import OwnCodeError
+from fedbus.agents.runtime.own_code.model import code_digest
+from fedbus.agents.runtime.own_code.source import OwnCodeError, read_source
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.agents.tools.sites.opening import first_summary, open_learner
 from tests.own_code import opened, python_with, run_of, task
@@ -212,7 +212,7 @@ def test_line_ends_do_not_change_the_digest_and_a_module_is_no_function(study):
     code = study("import evaluate", "from mine import write as save").code
     digest = code_digest(code)
     Path(code).write_text(Path(code).read_text(), newline="\r\n")
-    assert (code_digest(code), code_functions(code)) == (digest, {"initial", "load", "train", "save"})
+    assert (code_digest(code), read_source(code).functions) == (digest, {"initial", "load", "train", "save"})
 
 
 def test_files_of_first_models_keep_the_order_of_a_list(study, tmp_path):

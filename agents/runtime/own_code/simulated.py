@@ -1,0 +1,52 @@
+"""Describe the own code of a run with simulated users, who share one child process."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.machine import ONE_THREAD
+from fedbus.agents.runtime.own_code.model import write_model
+from fedbus.agents.runtime.own_code.process import CodeProcess
+from fedbus.agents.runtime.own_code.source import Source
+from fedbus.artifacts.code_manifest import CodeManifest
+
+
+@dataclass(frozen=True)
+class OwnCode:
+    """The code of ``--code``, with its interpreter and the file of its first model.
+
+    Attributes:
+        data: the file or folder of each user, if the code reads the data.
+        unseen: the users in ``data`` who do not train. If there are any, only they evaluate.
+    """
+
+    source: Source
+    python: Path | None = None
+    initial: Path | None = None
+    data: Mapping[str, Path] = field(default_factory=dict, hash=False)
+    unseen: tuple[str, ...] = ()
+    _running: list[CodeProcess] = field(default_factory=list, init=False, compare=False)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave out the process, so that a copy starts its own."""
+        return vars(self) | {"_running": []}
+
+    def process(self, config: RunConfig) -> CodeProcess:
+        """Return the process that has imported the code. It has one thread, so that the cores change no result."""
+        if not self._running:
+            self._running.append(process := CodeProcess(self.source, self.python, ONE_THREAD))
+            process.import_code(seed=config.seed, params=config.params, sites=sorted(self.data))
+        return self._running[0]
+
+    def write_initial(self, config: RunConfig, folder: Path) -> CodeManifest:
+        """Write the artifacts of the run's first model, which can depend on its seed and its ``params``."""
+        return write_model(self.source, folder, self.initial, config.seed, lambda: self.process(config))
+
+    def close(self) -> None:
+        """End the process."""
+        while self._running:
+            self._running.pop().close()

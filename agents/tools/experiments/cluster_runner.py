@@ -1,0 +1,107 @@
+"""Send the runs of an experiment to a cluster, and write the recordings that come back."""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy, name_of
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.recordings import run_name
+from fedbus.agents.tools.experiments.runner import STOP_CHECK_S, Step, problem_of, record
+from fedbus.agents.tools.experiments.scores import users_file
+from fedbus.agents.tools.simulation.arrivals import InOrder
+from fedbus.agents.tools.simulation.cluster.connection import Cluster
+from fedbus.agents.tools.simulation.cluster.parcels import ClusterError, Parcels, pickled
+from fedbus.agents.tools.simulation.devices_by_name import with_files
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, run_to_end, start_and_label
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.process.files import temporary_folder, write_atomically
+from fedbus.bus.schemas.payload import Payload
+
+
+class ClusterRunner:
+    """A ``Runner`` that gives each run one place on a cluster."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster, self._paths = cluster, dict[str, Path]()
+        self._news = queue.SimpleQueue[tuple[PlannedRun, Step | str | Future[Any]]]()
+
+    def share(self, waiting: int) -> int:
+        """Return 1 if a place is free, and else 0."""
+        return int(len(self._paths) < self._cluster.places)
+
+    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
+        """Send a run with its files, its strategy and its labels."""
+        parcels, files = Parcels(), dict[str, Path]()
+
+        def pack(name: str) -> str:
+            if Path(name).is_file():
+                files[name] = parcels.file(Path(name))
+            return name
+
+        def tell(news: Step | str | Future[Any]) -> None:
+            self._news.put((run, news))
+
+        with_files(run.devices, pack)
+        there = replace(run, sources=parcels.sources(run.sources))
+        try:
+            options = SimulationOptions(1, labels=_labels_of(run), files=files)
+        except FedbusError as error:
+            tell(problem_of(error))
+            return
+        strategy = type(create_strategy(run.config.strategy, run.config.strategy_settings))
+        # Pydantic keeps the variables of a function that defines a class, and they would travel with it.
+        strategy.__pydantic_parent_namespace__ = None
+        self._paths[run.digest] = path
+        job = pickled(partial(_simulate, there, path.name, options, strategy), "the strategy")
+        self._cluster.submit(job, parcels, run.speed.device, tell).add_done_callback(tell)
+
+    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
+        """Wait for the next news of a run, and yield it."""
+        with contextlib.suppress(queue.Empty):
+            run, news = self._news.get(timeout=STOP_CHECK_S)
+            yield run, _write(news, self._paths.pop(run.digest)) if isinstance(news, Future) else news
+
+
+def _labels_of(run: PlannedRun) -> list[Payload]:
+    """Return the events of a labeller that needs this machine's files or API key. Its cache pays for a photo once."""
+    if run.config.labelling.provider == "truth":
+        return []
+    bus = MemoryBus(EventLog(InOrder().clock), MemoryObjects())
+    run_to_end(start_and_label(bus, run_name(run), run.config, run.sources, Simulated()))
+    return [stored.event.data for stored in bus.log.without_envelopes()[1:]]
+
+
+def _simulate(
+    run: PlannedRun, name: str, options: SimulationOptions, strategy: type[AnyStrategy], report: Callable[[Step], None]
+) -> dict[str, bytes] | str:
+    """Simulate a run on a worker. Return its files, or why it failed."""
+    name_of(strategy, run.config.strategy)
+    with temporary_folder("run") as folder:
+        problem = record(run, folder / name, options, report)
+        return problem or {path.name: path.read_bytes() for path in folder.iterdir()}
+
+
+def _write(ended: Future[Any], recording: Path) -> str:
+    try:
+        if isinstance(files := ended.result(), str):
+            return files
+    except ClusterError:
+        raise
+    except FedbusError as error:
+        return problem_of(error)
+    for path in (users_file(recording), recording):
+        if path.name in files:
+            write_atomically(path, files[path.name])
+    return ""

@@ -1,0 +1,73 @@
+"""Define what simulates the runs of an experiment, here or on a cluster, and what it does for each of them."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Protocol
+
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.tools.analysis.summary_recording import record_run
+from fedbus.agents.tools.experiments.central import simulate_central
+from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
+from fedbus.agents.tools.experiments.recordings import run_name
+from fedbus.agents.tools.experiments.scores import write_users
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, run_to_end, simulate
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.envelope import Stored
+
+STOP_CHECK_S = 0.2
+"""Seconds between checks whether to stop, so that Ctrl-C seems immediate."""
+Step = tuple[int, float | None]
+"""The round of a model, and its score."""
+
+
+class Runner(Protocol):
+    """Simulates several runs at a time."""
+
+    def share(self, waiting: int) -> int:
+        """Return the number of workers for the next of so many runs, or 0 if it has to wait."""
+
+    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
+        """Start a run, whose recording belongs at ``path``."""
+
+    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
+        """Wait at most ``STOP_CHECK_S`` for news of runs, and yield them. A run's last is the result of ``record``."""
+
+
+def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Callable[[Step], object]) -> str:
+    """Simulate a run, and write its summary to ``path``. Return why it failed, or an empty text."""
+    name = run_name(run)
+
+    def watch(stored: Stored) -> None:
+        if isinstance(data := stored.event.data, ModelEvaluated):
+            report((data.round, data.updated.value))
+
+    # The page of a run computes the accuracy on held-back examples from the users' predictions.
+    choices = {"predictions": run.config.held_back > 0, **run.speed.given()}
+    options = replace(options, devices=run.devices or None, starts_at=STARTS_AT, watch=watch, **choices)
+    try:
+        events: Iterable[Stored]
+        if run.is_central:
+            simulated, events = simulate_central(name, run, options)
+        else:
+            simulated = simulate(name, run.config, run.sources, options)
+            events = simulated.bus.log
+        problem = "" if simulated.finished.status == "completed" else simulated.finished.reason or "it failed"
+        if not problem:
+            if run.config.held_back:
+                # First, so that a recording of such a run always has this file. A process with torch cannot fork.
+                write_users(simulated.bus, list(events), path, 1 if run.speed.engine else options.workers or 1)
+            run_to_end(record_run(simulated.bus, name, path, include="summary"))
+    except FedbusError as error:
+        problem = problem_of(error)
+    except Exception:
+        problem = traceback.format_exc()
+    return problem
+
+
+def problem_of(error: FedbusError) -> str:
+    """Return the text for a run that has failed with this error."""
+    return f"{error.message} ({error.hint})" if error.hint else error.message

@@ -1,0 +1,1 @@
+"""Carry out simulations on the workers of a Dask cluster."""

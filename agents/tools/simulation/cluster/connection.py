@@ -1,0 +1,248 @@
+"""Send jobs to the workers of a Dask cluster, and send them again if a worker is lost.
+
+Each job names a free worker. Left to itself, Dask would queue jobs where their data are, would give a GPU as many as
+its worker has threads, and would use workers with other software.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import pickle
+import pkgutil
+import warnings
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+from uuid import uuid4
+from weakref import WeakValueDictionary
+
+from fedbus.agents.tools.simulation.cluster import worker as remote
+from fedbus.agents.tools.simulation.cluster.parcels import ClusterError, Parcels
+from fedbus.agents.tools.simulation.processes import WorkerFailedError
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import import_package
+
+T = TypeVar("T")
+log = logging.getLogger(__name__)
+TRIES = 3
+"""Most starts of a job whose worker or process dies. A job that raises an error is not repeated."""
+CONNECT_S, ANSWER_S, LOOK_S = 10.0, 60.0, 0.5
+"""Seconds to reach the scheduler, for a short answer of it or of a worker, and between two looks for new workers."""
+_REQUIRED = ("fedbus", "Python", "onnxruntime")
+_GUIDE = "see docs/guides/cluster.md"
+
+
+@dataclass
+class _Worker:
+    """A Dask worker with the number of jobs that it can take and has, and the digests of its files."""
+
+    address: str
+    places: int = 0
+    has_gpu: bool = False
+    has: set[str] = field(default_factory=set)
+    jobs: set[asyncio.Task[bytes | str]] = field(default_factory=set)
+
+
+@contextlib.contextmanager
+def connect(cluster: Any, most: int | None) -> Iterator[Cluster]:
+    """Connect to a scheduler by its address, or through a cluster or client of Dask. No job outlasts the block.
+
+    Args:
+        most: the largest number of jobs at a time.
+
+    Raises:
+        ClusterError: the scheduler does not answer, or a worker has other software.
+    """
+    distributed = import_package("distributed", "fedbus[cluster]")
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(warnings.catch_warnings())
+        warnings.filterwarnings("ignore", "Sending large graph|Mismatched versions")
+        if not isinstance(client := cluster, distributed.Client):
+            try:
+                client = stack.enter_context(distributed.Client(cluster, timeout=CONNECT_S, set_as_default=False))
+            except (OSError, ValueError, TypeError, RuntimeError) as error:
+                hint = f"use the address that `dask scheduler` prints, and with tls:// the certificate; {_GUIDE}"
+                raise ClusterError(f"the cluster {cluster} cannot be reached: {error}", hint=hint) from None
+        connected = stack.enter_context(contextlib.closing(Cluster(client, most)))
+        connected.open()
+        yield connected
+
+
+class Cluster:
+    """The workers of a cluster. Its coroutines run in the thread of Dask's client."""
+
+    def __init__(self, client: Any, most: int | None) -> None:
+        self._client, self._most, self._name = client, most, uuid4().hex
+        self._workers: dict[str, _Worker] = {}
+        self._watchers: dict[str, Callable[[Any], object]] = {}
+        self._sent = WeakValueDictionary[str, Any]()
+        """The parcels that Dask holds for running jobs. Further workers copy them from each other."""
+        self._changed, self._sending = asyncio.Condition(), asyncio.Lock()
+        self._unfinished: set[Future[Any]] = set()
+        self._said: set[str] = set()
+        self._failure: ClusterError | None = None
+
+    def open(self) -> None:
+        """Check the present workers, and watch for others."""
+        if problems := self._begin(self._look()).result():
+            raise ClusterError("; ".join(problems[:3]), hint="install the same versions there, and restart the workers")
+        self._client.subscribe_topic(remote.TOPIC, self._report)
+        self._begin(self._follow())
+
+    def close(self) -> None:
+        """End all jobs. If the workers cannot be reached, they notice the lost connection themselves."""
+        for future in [*self._unfinished]:
+            future.cancel()
+        if self._failure is None:
+            with contextlib.suppress(Exception):
+                self._client.run(remote.end_children, self._name, on_error="ignore", callback_timeout=CONNECT_S)
+                self._client.unsubscribe_topic(remote.TOPIC)
+
+    @property
+    def places(self) -> int:
+        """How many jobs can run at a time. It is at least 1, so that a job waits for the first worker."""
+        places = max(1, sum(worker.places for worker in [*self._workers.values()]))
+        return min(places, self._most or places)
+
+    def submit(
+        self, job: bytes, parcels: Parcels, device: str | None, watch: Callable[[Any], object] = lambda step: None
+    ) -> Future[Any]:
+        """Have a worker with this device call a pickled function. Its argument passes steps to ``watch``.
+
+        The future raises the job's FedbusError, or ClusterError if no further job can work.
+        """
+        return self._begin(self._repeat(job, parcels, str(device).startswith("cuda"), watch))
+
+    def _begin(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        self._unfinished.add(future := asyncio.run_coroutine_threadsafe(work, self._client.loop.asyncio_loop))
+        future.add_done_callback(self._unfinished.discard)
+        return future
+
+    def _report(self, event: tuple[float, tuple[str, Any]]) -> None:
+        key, step = event[1]
+        if watch := self._watchers.get(key):
+            watch(step)
+
+    def _say_once(self, line: str) -> None:
+        if line not in self._said:
+            self._said.add(line)
+            log.warning("%s", line)
+
+    async def _follow(self) -> None:
+        while self._failure is None:
+            await asyncio.sleep(LOOK_S)
+            try:
+                for problem in await self._look():
+                    self._say_once(f"{problem}, so it gets no work")
+            except ClusterError as error:
+                self._failure = error
+                self._keep_only({})
+            async with self._changed:
+                self._changed.notify_all()
+
+    def _keep_only(self, present: dict[str, int]) -> None:
+        for address in self._workers.keys() - present:
+            for job in self._workers.pop(address).jobs:
+                job.cancel()
+
+    async def _look(self) -> list[str]:
+        """Update the list of workers. Return why new ones cannot be used."""
+        try:
+            threads = await asyncio.wait_for(self._client.scheduler.ncores(), ANSWER_S)
+        except Exception:
+            raise ClusterError("the scheduler does not answer", hint="start it, and run the command again") from None
+        self._keep_only(threads)
+        problems = await asyncio.gather(*(self._admit(it, threads[it]) for it in threads if it not in self._workers))
+        return [*filter(None, problems)]
+
+    async def _admit(self, address: str, threads: int) -> str:
+        try:
+            about = (await asyncio.wait_for(self._client.run(remote.describe, workers=[address]), ANSWER_S))[address]
+        except OSError:
+            # It may be about to leave. Otherwise, the next look asks it again.
+            self._say_once(f"worker {address} does not answer the scheduler")
+            return ""
+        except Exception as error:
+            self._workers[address] = _Worker(address)
+            return f"worker {address} has no fedbus, or another version ({error})"
+        for name, own in remote.software().items():
+            theirs = about["software"].get(name, "missing" if name in _REQUIRED else own)
+            difference = f"has {name} {theirs}, and this machine has {name} {own}"
+            if theirs != own and name in _REQUIRED:
+                self._workers[address] = _Worker(address)
+                return f"worker {address} {difference}"
+            if theirs != own:
+                self._say_once(f"a worker {difference}, so the last digits of results can differ")
+        self._workers[address] = _Worker(address, 1 if about["has_gpu"] else threads, about["has_gpu"], {*about["has"]})
+        return ""
+
+    def _free_worker(self, needs_gpu: bool) -> _Worker | None:
+        if self._failure:
+            raise self._failure
+        if not (fit := [it for it in self._workers.values() if it.places and it.has_gpu >= needs_gpu]):
+            self._say_once(f"waiting for a worker{' with a GPU' * needs_gpu} to join the cluster")
+        if sum(len(it.jobs) for it in self._workers.values()) >= self.places:
+            return None
+        return min((it for it in fit if len(it.jobs) < it.places), key=lambda it: len(it.jobs), default=None)
+
+    async def _repeat(self, job: bytes, parcels: Parcels, needs_gpu: bool, watch: Callable[[Any], object]) -> Any:
+        for left in reversed(range(TRIES)):
+            async with self._changed:
+                while (worker := self._free_worker(needs_gpu)) is None:
+                    await self._changed.wait()
+                worker.jobs.add(attempt := asyncio.create_task(self._attempt(worker, job, parcels, watch)))
+            try:
+                await asyncio.wait([attempt])
+            finally:
+                attempt.cancel()
+                worker.jobs.remove(attempt)
+            async with self._changed:
+                self._changed.notify_all()
+            if isinstance(answer := "the worker was lost" if attempt.cancelled() else attempt.result(), bytes):
+                if isinstance(result := pickle.loads(answer), FedbusError):
+                    raise result
+                return result
+            worker.has.clear()
+            if left and not self._failure:
+                self._say_once(f"{worker.address}: {answer}, so its work is repeated")
+        raise self._failure or WorkerFailedError(
+            f"{TRIES} attempts failed, the last because {answer!s}",
+            hint="read the log of the workers; if they lack memory, give them fewer threads",
+        )
+
+    async def _attempt(
+        self, worker: _Worker, job: bytes, parcels: Parcels, watch: Callable[[Any], object]
+    ) -> bytes | str:
+        key, name = f"fedbus-{uuid4().hex}", f"{remote.__name__}:carry_out"
+        self._watchers[key] = watch
+        try:
+            given = {it: None if it in worker.has else await self._send(parcels, it, worker) for it in parcels}
+            # The scheduler unpickles each function. A lambda travels as code, so the scheduler needs no fedbus.
+            future = self._client.submit(
+                lambda *it: pkgutil.resolve_name(name)(*it), self._name, job, given, key=key, workers=[worker.address]
+            )
+            try:
+                answer: bytes | str = await future
+            finally:
+                future.release()
+        except ClusterError:
+            raise
+        except Exception as error:
+            # If the worker has died, the next look removes it before it gets another job.
+            await asyncio.sleep(2 * LOOK_S)
+            return f"Dask reported {type(error).__name__} ({str(error)[:200]})"
+        finally:
+            del self._watchers[key]
+        worker.has.update(parcels)
+        return answer
+
+    async def _send(self, parcels: Parcels, digest: str, worker: _Worker) -> Any:
+        async with self._sending:
+            if (sent := self._sent.get(digest)) is None or sent.status != "finished":
+                packed = await asyncio.to_thread(parcels.packed, digest)
+                (sent,) = await self._client.scatter([packed], workers=[worker.address], hash=False)
+                self._sent[digest] = sent
+            return sent

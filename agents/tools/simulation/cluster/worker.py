@@ -1,0 +1,173 @@
+"""Carry out jobs on a Dask worker. Each runs in a child process, because Dask cannot stop a thread.
+
+A worker imports this module in its event loop, so it imports little.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import hashlib
+import multiprocessing
+import os
+import pickle
+import platform
+import re
+import shutil
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from importlib.metadata import PackageNotFoundError, version
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any
+
+import fedbus
+from fedbus.agents.tools.simulation.processes import FreshProcess, messages_of, outcome_of
+from fedbus.bus.process.garbage import keep_freed_memory
+
+TOPIC = "fedbus"
+"""The topic of Dask's events with the progress of jobs."""
+CHECK_S = 0.2
+"""Seconds between two reports of a job's progress, and between checks whether it is still wanted."""
+IDLE_S = 120.0
+"""Seconds without a job after which a child ends, because its caller may have been killed."""
+KEPT_S = 24 * 3600
+"""Seconds after their last use for which a worker keeps files."""
+_LOCK, _GPU = threading.RLock(), threading.Lock()
+
+
+@functools.cache
+def software() -> dict[str, str]:
+    """Return what decides the bits of a result on this machine. A checkout changes its code, but not its version."""
+    code = hashlib.sha256()
+    for parent, folders, names in os.walk(fedbus.__path__[0], followlinks=True):
+        folders[:] = sorted(name for name in folders if Path(parent, name, "__init__.py").is_file())
+        for name in sorted(name for name in names if name.endswith(".py")):
+            code.update(Path(parent, name).read_bytes())
+    found = {"fedbus": f"with the code {code.hexdigest()[:8]}", "Python": platform.python_version().rpartition(".")[0]}
+    for package in ("numpy", "torch", "onnxruntime", "onnxruntime-gpu", "onnxruntime-training-cpu"):
+        with contextlib.suppress(PackageNotFoundError):
+            name, _, build = package.partition("-")
+            found[name] = f"{version(package)} {build}".strip()
+    flags = re.findall(r"\bavx(?:2|512f)\b", info.read_text()) if (info := Path("/proc/cpuinfo")).exists() else ()
+    return found | {"the processor": " ".join([platform.machine(), *sorted(set(flags))])}
+
+
+def describe(dask_worker: Any) -> dict[str, Any]:
+    """Return a worker's software, whether it has a GPU, and the digests of its files. Delete the old ones."""
+    with contextlib.suppress(OSError):
+        for folder in _store_of(dask_worker).iterdir():
+            if folder.stat().st_mtime < time.time() - KEPT_S:
+                shutil.rmtree(folder)
+    return {"software": software(), "has_gpu": _has_gpu(dask_worker), "has": os.listdir(_store_of(dask_worker))}
+
+
+def _has_gpu(worker: Any) -> bool:
+    visible = os.environ.get("CUDA_VISIBLE_DEVICES", "0" * Path("/dev/nvidia0").exists())
+    return bool(worker.state.total_resources.get("GPU", visible not in ("", "-1", "NoDevFiles")))
+
+
+def _store_of(worker: Any) -> Path:
+    (store := Path(worker.local_directory, "fedbus")).mkdir(exist_ok=True)
+    return store
+
+
+def carry_out(caller: str, job: bytes, parcels: Mapping[str, bytes | None]) -> bytes | str:
+    """Return the pickled result of a job, or why it has none. ``parcels`` has None for files that came earlier."""
+    from distributed import get_worker
+
+    worker: Any = get_worker()
+    key, store, reported = worker.get_current_task(), _store_of(worker), 0.0
+    for digest, packed in parcels.items():
+        if not (store / digest).is_dir():
+            if packed is None:
+                return "the worker has lost its files"
+            _unpack(packed, store / digest)
+        os.utime(store / digest)
+    with _GPU if _has_gpu(worker) else contextlib.nullcontext(), _Child.of(caller, store) as child:
+        with contextlib.suppress(EOFError, OSError):
+            child.connection.send_bytes(job)
+            while worker.state.tasks[key].state == "executing" and child.process.exitcode is None:
+                if not child.connection.poll(CHECK_S):
+                    continue
+                if (step := child.connection.recv()) is None:
+                    return child.connection.recv_bytes()
+                if time.monotonic() > reported + CHECK_S:
+                    reported = time.monotonic()
+                    worker.log_event(TOPIC, (key, step))
+        child.end()
+        return f"its process ended with exit code {child.process.exitcode}"
+
+
+def _unpack(packed: bytes, folder: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
+        for name, content in pickle.loads(packed).items():
+            Path(partial, name).parent.mkdir(parents=True, exist_ok=True)
+            Path(partial, name).write_bytes(content)
+        with _LOCK:
+            if not folder.exists():
+                os.rename(partial, folder)
+
+
+def end_children(caller: str) -> None:
+    """End the processes of a caller, also during a job."""
+    for child in [child for child in [*_CHILDREN] if child.caller == caller]:
+        child.end()
+
+
+class _Child:
+    """A process that carries out the jobs of one caller in turn, so that it imports fedbus only once."""
+
+    def __init__(self, caller: str, store: Path) -> None:
+        self.caller, (self.connection, there) = caller, multiprocessing.Pipe()
+        self._idle: threading.Timer | None = None
+        with there:
+            self.process = FreshProcess(serve, there)
+        self.connection.send(str(store))
+        _CHILDREN.add(self)
+
+    @classmethod
+    @contextlib.contextmanager
+    def of(cls, caller: str, store: Path) -> Iterator[_Child]:
+        """Yield an idle child of this caller, or a new one."""
+        with _LOCK:
+            child = next((it for it in _CHILDREN if it.caller == caller and it._idle), None) or cls(caller, store)
+            child._wake()
+        yield child
+        with _LOCK:
+            if child in _CHILDREN:
+                child._idle = threading.Timer(IDLE_S, child.end)
+                child._idle.daemon = True
+                child._idle.start()
+
+    def _wake(self) -> None:
+        if self._idle:
+            self._idle.cancel()
+        self._idle = None
+
+    def end(self) -> None:
+        """Kill the process and those that it has started."""
+        with _LOCK:
+            self._wake()
+            _CHILDREN.discard(self)
+        self.process.kill()
+        self.process.join()
+
+
+_CHILDREN: set[_Child] = set()
+
+
+def serve(descriptor: int) -> None:
+    """Call each job with a function that reports a step, and then send None and its result."""
+    connection = Connection(descriptor)
+    sys.path[:] = map(os.path.abspath, sys.path)
+    # The paths in a job start at the folder with the parcels.
+    os.chdir(connection.recv())
+    keep_freed_memory()
+    for job in messages_of(connection):
+        result = pickle.dumps(outcome_of(lambda job: pickle.loads(job)(connection.send), job))
+        connection.send(None)
+        connection.send_bytes(result)

@@ -1,0 +1,1 @@
+"""Measure experiments on a cluster whose machines are network namespaces."""

@@ -1,0 +1,112 @@
+"""The file of --code in simulations and experiments."""
+
+import re
+
+import numpy as np
+import pytest
+
+import fedbus
+from fedbus.agents.runtime.own_code.source import read_source, with_imports
+from fedbus.agents.tools.simulation.code_learner import CodeLearner
+from fedbus.bus.errors import FedbusError
+from tests.simulated_code import LOADING, loading, models, softmax
+
+
+def test_code_that_loads_its_data_gives_the_models_of_sites_and_replays(tmp_path):
+    settings = loading(tmp_path)
+    run = fedbus.simulate(**settings, updates=True)
+    sites = {path.stem: path for path in settings.pop("data").iterdir()}
+    rehearsed = fedbus.simulate(**settings, sites=sites, skip_alone=True)
+    assert models(run) == models(rehearsed)
+    assert run.table("rounds")["loss"].tolist() == rehearsed.table("rounds")["loss"].tolist()
+    assert not run.replay().differences
+
+
+def test_own_model_learns_and_workers_change_no_bit(tmp_path, monkeypatch):
+    settings = softmax(tmp_path)
+    alone = fedbus.simulate(**settings, workers=1, updates=True)
+    assert alone.table("rounds")["accuracy"].tolist()[-1] > 0.4
+    assert not alone.replay().differences
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
+    monkeypatch.setattr(CodeLearner, "start_s", -10.0)
+    assert models(fedbus.simulate(**settings, workers=2)) == models(alone)
+
+
+def test_a_file_with_only_train_equals_the_same_function(tmp_path):
+    (file := tmp_path / "shrink.py").write_text("train = lambda parameters, task: parameters * task.params['by']")
+    run = fedbus.simulate(code=file, params={"by": 0.5}, users=3, rounds=1)
+    function = fedbus.simulate(train=lambda parameters, task: parameters * 0.5, users=3, rounds=1)
+    assert models(run) == models(function)
+    assert run.table("rounds")["accuracy"].tolist() == function.table("rounds")["accuracy"].tolist()
+
+
+def test_params_are_axes_and_a_changed_import_simulates_again(tmp_path):
+    settings = softmax(tmp_path) | {"grid": {"params.pixels": [10, 784]}, "out": tmp_path / "out"}
+
+    def sweep(**more):
+        lines = []
+        result = fedbus.sweep(**settings, **more, watch=lines.append)
+        assert not result.problems
+        return result, sum("simulated before" in line for line in lines)
+
+    first, _ = sweep()
+    few, all_pixels = first.curves().query("round == 2")["accuracy"]
+    assert few + 0.2 < all_pixels
+    with_central, reused = sweep(central=True)
+    assert (len(with_central.runs()), reused) == (4, 2)
+    (tmp_path / "parts/rate.py").write_text("RATE = 0.2")
+    changed, reused = sweep()
+    assert (changed.digest != first.digest, reused) == (True, 0)
+
+
+def test_comparisons_notice_changed_data(tmp_path):
+    settings = loading(tmp_path) | {"seeds": 1, "metric": "loss", "out": tmp_path / "out"}
+    before = fedbus.compare("params.step=0.01", "params.step=0.9", **settings).mean
+    np.savetxt(tmp_path / "clinics/bern.txt", np.full((50, 2), 5))
+    assert fedbus.compare("params.step=0.01", "params.step=0.9", **settings).mean < before < -1
+
+
+def test_cross_validation_scores_the_users_who_did_not_train(tmp_path):
+    result = fedbus.cross_validate(
+        **loading(tmp_path) | {"rounds": 1}, params={"step": 1}, folds="users", metric="loss"
+    )
+    rows = [np.loadtxt(path) for path in (tmp_path / "clinics").iterdir()]
+    means = [np.concatenate([other[30:] for other in rows if other is not own]).mean(0) for own in rows]
+    expected = np.mean([((own[:30] - mean) ** 2).mean() for own, mean in zip(rows, means, strict=True)])
+    assert result.mean == pytest.approx(expected, rel=0.01)
+
+
+@pytest.mark.parametrize(
+    ("change", "settings", "message"),
+    [
+        (("def evaluate", "def other"), {}, "needs its function evaluate"),
+        (("def initial", "def other"), {}, "no function initial"),
+        (('"loss"', '"error"'), {}, "neither an accuracy"),
+        (("np.loadtxt", "np.loadtext"), {}, "bern: loading.py: load failed"),
+        (None, {"data": None}, "a file or folder for each"),
+        (None, {"users": 9}, "reads the data, so"),
+        (None, {"held_back": 0.2}, "has its own model, so"),
+        (None, {"together": True}, "replaces the engine"),
+        (None, {"training": {"epochs": 3}}, "would ignore"),
+        (None, {"attack": "label-flip"}, "only the code reads"),
+        (None, {"asynchronous": {"buffer": 2}}, "an asynchronous run keeps none"),
+    ],
+)
+def test_mistakes_are_named(tmp_path, change, settings, message):
+    settings = loading(tmp_path) | settings
+    (tmp_path / "loading.py").write_text(LOADING.replace(*change) if change else LOADING)
+    with pytest.raises(FedbusError, match=re.escape(message)):
+        fedbus.simulate(**settings)
+
+
+def test_imports_from_the_folder_belong_to_the_code(tmp_path):
+    files = {
+        "a.py": "import os, p.b\ntrain = 1",
+        "p/__init__.py": "",
+        "p/b.py": "from . import c",
+        "p/c.py": "import a",
+    }
+    (tmp_path / "p").mkdir()
+    for name, text in (files | {"unused.py": ""}).items():
+        (tmp_path / name).write_text(text)
+    assert with_imports(read_source(str(tmp_path / "a.py"))).files.keys() == files.keys()
