@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
+import secrets
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
@@ -91,6 +92,7 @@ def dask_cluster() -> Iterator[tuple[str, contextlib.ExitStack]]:
 def ray_cluster() -> Iterator[str]:
     """Start Ray's head here, where its driver needs it, and two workers of one core. Yield its address."""
     python, address = python_of("flower"), f"{CALLER}:6379"
+    os.environ.update(RAY_AUTH_MODE="token", RAY_AUTH_TOKEN=secrets.token_hex())
     ray = [str(Path(python).with_name("ray")), "start", "--disable-usage-stats"]
     head = [*ray, "--head", "--num-cpus=0", "--include-dashboard=false", f"--node-ip-address={CALLER}"]
     # The head ends with the benchmark's namespace of processes.

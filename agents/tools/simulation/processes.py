@@ -104,7 +104,8 @@ class FreshProcess:
             [sys.executable, "-u", "-c", _PROGRAM, call, *map(str, sys.path)],
             pass_fds=descriptors,
             stdin=subprocess.DEVNULL,
-            env=os.environ | ONE_THREAD,
+            # Dask sets this variable, with which ``keep_freed_memory`` has no effect.
+            env={name: value for name, value in os.environ.items() if name != "MALLOC_TRIM_THRESHOLD_"} | ONE_THREAD,
             start_new_session=True,
         )
 

@@ -19,6 +19,8 @@ from typing import Any, TypeVar
 from uuid import uuid4
 from weakref import WeakValueDictionary
 
+import numpy as np
+
 from fedbus.agents.tools.simulation.cluster import worker as remote
 from fedbus.agents.tools.simulation.cluster.parcels import ClusterError, Parcels
 from fedbus.agents.tools.simulation.processes import WorkerFailedError
@@ -217,12 +219,13 @@ class Cluster:
         self, worker: _Worker, job: bytes, parcels: Parcels, watch: Callable[[Any], object]
     ) -> bytes | str:
         key, name = f"fedbus-{uuid4().hex}", f"{remote.__name__}:carry_out"
-        self._watchers[key] = watch
+        # Dask copies bytes several times on their way, but no array.
+        self._watchers[key], array = watch, np.frombuffer(job, np.uint8)
         try:
             given = {it: None if it in worker.has else await self._send(parcels, it, worker) for it in parcels}
             # The scheduler unpickles each function. A lambda travels as code, so the scheduler needs no fedbus.
             future = self._client.submit(
-                lambda *it: pkgutil.resolve_name(name)(*it), self._name, job, given, key=key, workers=[worker.address]
+                lambda *it: pkgutil.resolve_name(name)(*it), self._name, array, given, key=key, workers=[worker.address]
             )
             try:
                 answer: bytes | str = await future

@@ -26,6 +26,8 @@ from fedbus.agents.tools.simulation.workers import JOB_BYTES, shrinking_parts
 
 SHORTEST_S, MOST_USERS = 0.5, 2_000
 """Least work in a job, which pays for its way, and its most users, which bounds what a lost worker costs."""
+MODEL_BYTES_S = 4e6
+"""Bytes of the model for which a job gets a further second of work. It takes the model there, and the sum back."""
 AHEAD = 4
 """Jobs for each place whose results may wait in the caller's memory."""
 
@@ -50,7 +52,7 @@ class ClusterCrew:
             self.engine, self._at_once = self._result(self._submit(partial(_about, spec=shared.spec)))
         size, places = self._at_once, self._cluster.places
         most = (MOST_USERS if shared.summing else min(MOST_USERS, 4 * JOB_BYTES // shared.base.nbytes)) // size or 1
-        fewest = min(most, math.ceil(SHORTEST_S / self._user_s / size))
+        fewest = min(most, math.ceil((SHORTEST_S + shared.base.nbytes / MODEL_BYTES_S) / self._user_s / size))
         # A job has whole calls of the engine, so the number of workers changes no rounding.
         calls = shrinking_parts(math.ceil(len(tasks) / size), places, fewest, most)
         parts = (tasks[size * part.start : size * part.stop] for part in calls)
@@ -79,7 +81,8 @@ class ClusterCrew:
         return TimeShares.of(time.monotonic() - self._began_at, self._cluster.places, [own, *self._spent])
 
     def _submit(self, work: Callable[[Learner], object]) -> Future[Any]:
-        return self._cluster.submit(pickle.dumps(partial(_work, self._learner, work)), self._parcels, self._device)
+        job = pickle.dumps(partial(_work, self._learner, work), pickle.HIGHEST_PROTOCOL)
+        return self._cluster.submit(job, self._parcels, self._device)
 
     def _result(self, job: Future[Any]) -> Any:
         result, spent = job.result()

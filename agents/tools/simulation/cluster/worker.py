@@ -18,14 +18,14 @@ import sys
 import tempfile
 import threading
 import time
+import weakref
 from collections.abc import Iterator, Mapping
 from importlib.metadata import PackageNotFoundError, version
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-import fedbus
-from fedbus.agents.tools.simulation.processes import FreshProcess, messages_of, outcome_of
+from fedbus.agents.tools.simulation.processes import FreshProcess, Mailbox, messages_of, outcome_of
 from fedbus.bus.process.garbage import keep_freed_memory
 
 TOPIC = "fedbus"
@@ -43,7 +43,7 @@ _LOCK, _GPU = threading.RLock(), threading.Lock()
 def software() -> dict[str, str]:
     """Return what decides the bits of a result on this machine. A checkout changes its code, but not its version."""
     code = hashlib.sha256()
-    for parent, folders, names in os.walk(fedbus.__path__[0], followlinks=True):
+    for parent, folders, names in os.walk(sys.modules["fedbus"].__path__[0], followlinks=True):
         folders[:] = sorted(name for name in folders if Path(parent, name, "__init__.py").is_file())
         for name in sorted(name for name in names if name.endswith(".py")):
             code.update(Path(parent, name).read_bytes())
@@ -75,7 +75,7 @@ def _store_of(worker: Any) -> Path:
     return store
 
 
-def carry_out(caller: str, job: bytes, parcels: Mapping[str, bytes | None]) -> bytes | str:
+def carry_out(caller: str, job: Any, parcels: Mapping[str, bytes | None]) -> bytes | str:
     """Return the pickled result of a job, or why it has none. ``parcels`` has None for files that came earlier."""
     from distributed import get_worker
 
@@ -89,12 +89,14 @@ def carry_out(caller: str, job: bytes, parcels: Mapping[str, bytes | None]) -> b
         os.utime(store / digest)
     with _GPU if _has_gpu(worker) else contextlib.nullcontext(), _Child.of(caller, store) as child:
         with contextlib.suppress(EOFError, OSError):
-            child.connection.send_bytes(job)
+            if problem := child.mailbox.put(job):
+                return problem
+            child.connection.send_bytes(b"")
             while worker.state.tasks[key].state == "executing" and child.process.exitcode is None:
                 if not child.connection.poll(CHECK_S):
                     continue
-                if (step := child.connection.recv()) is None:
-                    return child.connection.recv_bytes()
+                if isinstance(step := child.connection.recv(), str):
+                    return step or child.mailbox.get()
                 if time.monotonic() > reported + CHECK_S:
                     reported = time.monotonic()
                     worker.log_event(TOPIC, (key, step))
@@ -124,8 +126,10 @@ class _Child:
     def __init__(self, caller: str, store: Path) -> None:
         self.caller, (self.connection, there) = caller, multiprocessing.Pipe()
         self._idle: threading.Timer | None = None
+        self.mailbox = Mailbox()
+        weakref.finalize(self, self.mailbox.close)
         with there:
-            self.process = FreshProcess(serve, there)
+            self.process = FreshProcess(serve, there, [self.mailbox])
         self.connection.send(str(store))
         _CHILDREN.add(self)
 
@@ -160,14 +164,13 @@ class _Child:
 _CHILDREN: set[_Child] = set()
 
 
-def serve(descriptor: int) -> None:
-    """Call each job with a function that reports a step, and then send None and its result."""
-    connection = Connection(descriptor)
+def serve(descriptor: int, mailbox_descriptor: int) -> None:
+    """Call each job with a function that reports a step. Then send an empty text, or why its result is lost."""
+    connection, mailbox = Connection(descriptor), Mailbox(mailbox_descriptor)
     sys.path[:] = map(os.path.abspath, sys.path)
     # The paths in a job start at the folder with the parcels.
     os.chdir(connection.recv())
     keep_freed_memory()
-    for job in messages_of(connection):
-        result = pickle.dumps(outcome_of(lambda job: pickle.loads(job)(connection.send), job))
-        connection.send(None)
-        connection.send_bytes(result)
+    for _ in messages_of(connection):
+        result = outcome_of(lambda: pickle.loads(mailbox.get())(connection.send))
+        connection.send(mailbox.put(pickle.dumps(result, pickle.HIGHEST_PROTOCOL)))
