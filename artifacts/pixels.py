@@ -23,7 +23,7 @@ def to_pixel_values(images: NDArray[np.uint8], table: NDArray[np.float32]) -> ND
     """Convert uint8 images [n, H, W, C] to contiguous float32 [n, C, H, W] with a table from `pixel_table`."""
     planes = np.ascontiguousarray(images.transpose(0, 3, 1, 2))
     if len(table) == 1:
-        grey: NDArray[np.float32] = table[0].take(planes)
+        grey: NDArray[np.float32] = table[0].take(planes, mode="clip")
         return grey
     # One lookup for all channels is faster than one for each.
     first_entries = np.arange(len(table), dtype=np.uint16)[:, None, None] * table.shape[1]

@@ -1,0 +1,81 @@
+"""Measure the most that simulations could gain if a round's users were arrays without events, checks or round rules.
+
+The array rounds take their tasks from a simulation, evaluate nothing, and must end with the same model. They run with
+and without the SHA-256 of each update, which ``model.published`` needs. ``lr-mnist`` needs Debian's Fashion-MNIST.
+"""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import json
+import time
+from dataclasses import replace
+from itertools import groupby
+from pathlib import Path
+from statistics import median
+
+import numpy as np
+
+from benchmarks.common import report
+from benchmarks.peers.environments import BUILD
+from benchmarks.peers.ours import rounds_of
+from benchmarks.peers.simulated import unchanged
+from benchmarks.peers.task import SETTINGS
+from benchmarks.peers.workloads import WORKLOADS, prepare
+from fedbus.agents.core.learning.fixed_point import FixedPointSum
+from fedbus.agents.core.learning.limits import LARGEST_VALUE
+from fedbus.agents.core.learning.selection import shuffled_batches
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
+from fedbus.agents.core.schemas.run_dataset import on_server
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from fedbus.artifacts.engines.many_users import ManyUsersEngine
+from fedbus.artifacts.manifest import STEP, load_manifest
+
+
+def array_rounds(run: SimulatedBus, folder: Path, *, trains: bool, hashes: bool) -> float:
+    """Repeat the rounds of a run whose users have equally many examples, and return the median seconds of one."""
+    manifest, config, read = load_manifest(folder), run.started.config, run.bus.objects.read
+    kind, events = open_task_type(config.kind, manifest.model), [it.event.data for it in run.bus.log]
+    engine = ManyUsersEngine(manifest, {role: folder / file.path for role, file in manifest.files_of(STEP).items()})
+    model, seconds, size = np.frombuffer(read(run.started.base_model), np.float32), [], config.images_per_user
+    for _, group in groupby((it for it in events if isinstance(it, TaskAssigned)), lambda task: task.round):
+        tasks, began = list(group), time.perf_counter()
+        if trains:
+            inputs = kind.inputs(np.concatenate([kind.decode(read(on_server(it.shard))).examples for it in tasks]))
+            labels = np.array([it.labels for it in tasks]).ravel()
+            order = np.array([shuffled_batches(range(size), config.steps.batch_size or 1, it.seed) for it in tasks])
+            engine.begin(model, config.training.learning_rate, len(tasks))
+            for batch in order.swapaxes(0, 1) + size * np.arange(len(tasks))[:, None]:
+                engine.train_step(range(len(tasks)), [*inputs[batch]], [*labels[batch]])
+        deltas = (engine.parameters() if trains else np.tile(model, (len(tasks), 1))) - model
+        for row in deltas if hashes else ():
+            hashlib.sha256(row).hexdigest()
+        assert (total := FixedPointSum(len(model))).add_rows(deltas, [size] * len(tasks), LARGEST_VALUE)
+        model = total.applied_to(model)
+        seconds.append(time.perf_counter() - began)
+    assert model.tobytes() == read([it for it in events if isinstance(it, ModelPublished)][-1].model)
+    return median(seconds)
+
+
+def main() -> None:
+    """Report both workloads, as medians of five turns."""
+    argparse.ArgumentParser(description=__doc__).parse_args()
+    for name, trains in (("empty", False), ("lr-mnist", True)):
+        prepare(WORKLOADS[name], folder := BUILD / "tasks" / name)
+        file, turns = resolve_settings(json.loads((folder / SETTINGS).read_text()), Path()), []
+        for _ in range(5):
+            options = SimulationOptions(1, together=True, predictions=False, train=None if trains else unchanged)
+            run = simulate("bench", file.config, file.sources, options)
+            beside = simulate("bench", file.config, file.sources, replace(options, workers=2))
+            today = median(rounds_of((it.time, it.event.data) for it in beside.bus.log).seconds)
+            arrays = (array_rounds(run, file.files.artifacts, trains=trains, hashes=it) for it in (True, False))
+            turns.append((today, *arrays))
+        today, hashed, plain = map(median, zip(*turns, strict=True))
+        report(f"array_rounds_{name}", ours=hashed, reference=today, unit="s", ratio_without_hashes=plain / today)
+
+
+if __name__ == "__main__":
+    main()
