@@ -53,7 +53,8 @@ def array_rounds(run: SimulatedBus, folder: Path, *, trains: bool, hashes: bool)
         deltas = (engine.parameters() if trains else np.tile(model, (len(tasks), 1))) - model
         for row in deltas if hashes else ():
             hashlib.sha256(row).hexdigest()
-        assert (total := FixedPointSum(len(model))).add_rows(deltas, [size] * len(tasks), LARGEST_VALUE)
+        total = FixedPointSum(len(model))
+        total.add_rows(deltas, [size] * len(tasks), LARGEST_VALUE)
         model = total.applied_to(model)
         seconds.append(time.perf_counter() - began)
     assert model.tobytes() == read([it for it in events if isinstance(it, ModelPublished)][-1].model)

@@ -567,6 +567,18 @@ class RunConfig(Frozen):
             raise ValueError(f"rounds: it must be at most {MAX_ROUNDS}")
         return self
 
+    @field_validator("params", mode="before")
+    @classmethod
+    def _plain_values(cls, params: object) -> object:
+        """Keep the integers of numpy whole, and read ``False`` as Python does. As a text, it would be true."""
+        if not isinstance(params, dict):
+            return params
+        plain = {name: value.tolist() if hasattr(value, "tolist") else value for name, value in params.items()}
+        for name, value in plain.items():
+            if not isinstance(value, bool | int | float | str):
+                raise ValueError(f'{name} is a number, true, false or a text; write a list as a text, such as "8,4"')
+        return {name: value == "True" if value in ("True", "False") else value for name, value in plain.items()}
+
     @field_validator("attack", mode="before")
     @classmethod
     def _none_by_name(cls, attack: object) -> object:

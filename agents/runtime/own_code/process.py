@@ -124,7 +124,11 @@ class CodeProcess:
         if (status := self._child.returncode) == _UNFIT:
             return OwnCodeError(f"{self._python} has no numpy, or is older than Python 3.9", hint=_PYTHON_HINT)
         how = f"exit status {status}" if status >= 0 else f"signal {-status} ({signal.strsignal(-status)})"
-        hint = "the machine may lack memory" if status == -signal.SIGKILL else "see what it printed above"
+        hint = (
+            "the machine may lack memory"
+            if status == -signal.SIGKILL
+            else "see what it printed, above or in the log of a cluster's worker"
+        )
         return OwnCodeError(f"{what} ended {self._python} with {how}", hint=hint)
 
     def close(self) -> None:

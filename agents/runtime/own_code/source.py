@@ -22,6 +22,9 @@ from fedbus.bus.errors import FedbusError
 FLOWER = "flower:"
 FUNCTIONS = frozenset({"initial", "load", "train", "evaluate", "save"})
 GUIDE = "see docs/guides/own_code.md"
+MAX_MODULES = 10_000
+_HIDDEN_IMPORT = re.compile(rb"\b(importlib|__import__|runpy|sys\.path)\b")
+"""Matches code whose statements do not name all modules that it imports."""
 
 
 class OwnCodeError(FedbusError):
@@ -76,7 +79,7 @@ def read_source(code: str) -> Source:
 
 
 def with_imports(source: Source) -> Source:
-    """Return the code with the modules that it imports from its folder, also indirectly. Its digest stays."""
+    """Return the code with the modules that it may import from its folder, also indirectly. Its digest stays."""
     files, waiting = dict(source.files), [] if source.app else [*source.files]
     while waiting:
         importer = waiting.pop()
@@ -86,6 +89,8 @@ def with_imports(source: Source) -> Source:
                 if name not in files and (source.folder / name).is_file():
                     files[name] = _read(source.folder / name)
                     waiting.append(name)
+    if any(map(_HIDDEN_IMPORT.search, files.values())):
+        files |= _modules_below(source.folder)
     return replace(source, files=files)
 
 
@@ -131,15 +136,25 @@ def _flower_app(folder: Path) -> Source:
     except (ValueError, KeyError, TypeError) as error:
         message = f"{folder / 'pyproject.toml'} names no clientapp in [tool.flwr.app.components]: {error!r}"
         raise OwnCodeError(message) from None
+    files |= _modules_below(folder)
+    listing = json.dumps({name: hashlib.sha256(content).hexdigest() for name, content in sorted(files.items())})
+    digest = hashlib.sha256(listing.encode()).hexdigest()
+    return Source(folder.name, folder, files, digest, FUNCTIONS - {"initial", "save"}, app, config)
+
+
+def _modules_below(folder: Path) -> dict[str, bytes]:
+    files: dict[str, bytes] = {}
     for parent, folders, names in os.walk(folder):
         if "pyvenv.cfg" in names or "conda-meta" in folders:
             folders.clear()
         folders[:] = [name for name in folders if name.isidentifier() and name != "build"]
         paths = [Path(parent, name) for name in names if name.endswith(".py") and not name.startswith(".")]
         files |= {path.relative_to(folder).as_posix(): _read(path) for path in paths}
-    listing = json.dumps({name: hashlib.sha256(content).hexdigest() for name, content in sorted(files.items())})
-    digest = hashlib.sha256(listing.encode()).hexdigest()
-    return Source(folder.name, folder, files, digest, FUNCTIONS - {"initial", "save"}, app, config)
+        if len(files) > MAX_MODULES:
+            raise OwnCodeError(
+                f"{folder} has more than {MAX_MODULES:,} Python files", hint="give the code its own folder"
+            )
+    return files
 
 
 def _flattened(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:

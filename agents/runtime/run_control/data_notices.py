@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -13,6 +14,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
 from fedbus.agents.runtime.location import SEEN_BY_SITES, read_site
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER, UserExamples, manifest_in, partition_for, users_in
 from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, Dataset
@@ -28,6 +30,18 @@ class DataNotice(Notice):
 
 
 def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
+    """Return the notices about a run's own code and its data."""
+    lines = []
+    if source := sources.code and sources.code.source:
+        text = b"\n".join(source.files.values()).decode(errors="replace")
+        unread = [name for name in config.params if not re.search(rf"""["'.]{re.escape(name)}\b""", text)]
+        lines += [f"{source.name} never names the param {name}, so it may have no effect." for name in unread]
+        if config.kind != OWN_CODE and "evaluate" in source.functions:
+            lines.append(f"{source.name} has no function initial, so it trains a model of fedbus.")
+    return [*(DataNotice(line, True) for line in lines), *(_file_notices(config, sources) if sources.datasets else ())]
+
+
+def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
     """Return the notices of a run with these files. Return none if the files are unusable, which the start reports."""
     with suppress(FedbusError, OSError):
         sites = [read_site(path) for path in sources.sites]

@@ -81,7 +81,7 @@ async def start_run(
     """
     check_settings(config)
     if config.code_digest and not (config.sites or simulated):
-        raise SettingsConflictError("`code_digest` is only for runs at sites and simulations", hint="add `sites`")
+        raise SettingsConflictError("own code is only for runs at sites and simulations", hint="add `sites`")
     if isinstance(sources, StoredSources):
         stored = sources
     elif isinstance(sources, RunObjects):

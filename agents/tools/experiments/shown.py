@@ -14,6 +14,7 @@ from fedbus.agents.tools.experiments.measures import FINAL, USERS, RunMeasure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.scores import MAX_CLASSES, RunScores
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.data.wording import first_of
 
 AnyRun = PlannedRun | RunScores
@@ -58,6 +59,8 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
     if isinstance(run, RunScores):
         if criterion in run.curves:
             return ""
+        if run.task_type == OWN_CODE:
+            return "their code does not report it: choose another metric, such as loss"
         is_quantity = traits_of(run.task_type).quantity
         problem = criterion.problem_with([*run.classes], is_quantity=is_quantity) if run.classes or is_quantity else ""
         return problem or "their recordings lack it: simulate them again, or choose another metric"

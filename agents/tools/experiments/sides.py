@@ -311,7 +311,10 @@ def _dotted_name(name: str) -> str:
     if name not in by_name and name not in by_other_name:
         near = get_close_matches(name, by_name, n=1)
         suggestion = f"did you mean {near[0]}? " if near else ""
-        raise RunFileError(f"a run has no setting {name}", hint=f"{suggestion}there are {', '.join(by_name)}")
+        raise RunFileError(
+            f"a run has no setting {name}",
+            hint=f"{suggestion}there are {', '.join(by_name)}; for own code, write params.{name}",
+        )
     return by_name.get(name) or by_other_name[name]
 
 

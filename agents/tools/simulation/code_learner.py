@@ -89,17 +89,18 @@ class CodeLearner(Learner):
         """Return the code's means over the held-out examples. Raise OwnCodeError if they cannot rank models."""
         if self._graph:
             return self._graph.scores(model)
-        pool, config = PooledSums(0), self._config
+        pool, config, reply = PooledSums(0), self._config, {}
         task = {"round": 0, "seed": config.seed, "learning_rate": config.training.learning_rate}
         for user in sorted(self._code.unseen or self._code.data or ["held-out"]):
             if (size := self._select(user, _HELD_OUT, self._data.dataset.held_out)) != 0:
                 reply = self._call("evaluate", user, parameters=model, state=None, control=None, **task)
                 if (means := finite_means(reply)) and (count := size or reply["examples"]):
                     pool.add(sums_of(means, count))
-        if not pool.examples or ((score := pool.score()).accuracy is None and score.loss is None):
+        score = pool.score() if pool.examples else None
+        if not score or "accuracy" in score.metrics or (score.accuracy is None and score.loss is None):
             raise OwnCodeError(
-                f"{self._code.source.name}: evaluate returned neither an accuracy from 0 to 1 nor a finite loss from 0",
-                hint='return {"accuracy": …} or {"loss": …} for held-out examples; if it diverges, lower the rate',
+                f"{self._code.source.name}: evaluate returned {reply.get('means') or 'nothing'}",
+                hint='return an "accuracy" from 0 to 1, a finite "loss" from 0, or both, for the held-out examples',
             )
         return pool
 

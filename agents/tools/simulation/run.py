@@ -202,6 +202,7 @@ class SimulatedRun(Driver):
                 if not aggregation.is_over
                 for pending in aggregation.state.counted.values()
             }
+            self._submitted = len(self._updates)
 
     def _publish(self, data: Payload) -> None:
         """Append an event, and apply it to the state of the dispatcher, the gateway and the aggregator."""

@@ -57,6 +57,7 @@ def with_code(run: PreparedRun, code: OwnCode) -> PreparedRun:
 def _users_in(folder: Path | None, code: str) -> dict[str, Path]:
     """Return the file or folder of each user, by a name that events can contain."""
     paths = sorted(folder.glob("[!.]*")) if folder and is_raw(folder) else []
+    paths = [path for path in paths if path.stem.upper() not in ("README", "LICENSE")]
     if not 0 < len(paths) <= MAX_USERS:
         raise WrongUsageError(
             f"{code} has a function load, which needs a file or folder for each of 1 to {MAX_USERS:,} users",

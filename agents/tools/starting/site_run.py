@@ -82,8 +82,6 @@ def settings_for_code(request: RunRequest, source: Source | None) -> dict[str, A
     settings = tables_merged({"training": {"select": "all"}}, request.settings)
     if source is None:
         return settings
-    if source.app and (rates := [it for it, _ in flat(settings) if it.startswith("training.learning_rate")]):
-        raise WrongUsageError(f"a Flower app would ignore `{rates[0]}`", hint="set its config with `params`")
     settings = tables_merged({"training": {"epochs": 1}}, settings) | {"code_digest": source.digest}
     if "initial" in source.functions or request.source("initial"):
         return tables_merged({"training": {"learning_rate": LEARNING_RATE}}, settings) | {"kind": OWN_CODE}
@@ -99,10 +97,13 @@ def python_of(request: RunRequest) -> Path | None:
 
 
 def code_of(request: RunRequest) -> str | None:
-    """Return the request's code as ``read_source`` takes it."""
+    """Return the request's code as ``read_source`` takes it. Refuse a learning rate for a Flower app."""
     if request.source("code") is None:
         return None
     code = str(request.settings["sources"]["code"])
+    rates = [path for path, _ in flat(request.settings) if path.startswith("training.learning_rate")]
+    if code.startswith(_FLOWER) and rates:
+        raise WrongUsageError(f"a Flower app would ignore `{rates[0]}`", hint="set its config with `params`")
     return _FLOWER * code.startswith(_FLOWER) + str(request.folder / code.removeprefix(_FLOWER))
 
 

@@ -20,7 +20,9 @@ const predictionCount: Check<number> = (value, where) => predictions(value, wher
 const evaluation: Check<ModelEvaluated> = (value, where) => {
   const data = ModelEvaluated(value, where);
   const finite = (score: Score): Score => ({ ...score, loss: score.loss ?? LARGEST_LOSS });
-  return data.users.length > 0 || data.by_code ? data : { ...data, base: finite(data.base), updated: finite(data.updated) };
+  return data.users.length > 0 || data.by_code
+    ? data
+    : { ...data, base: finite(data.base), updated: finite(data.updated) };
 };
 
 /**

@@ -34,7 +34,7 @@ TRIES = 3
 CONNECT_S, ANSWER_S, LOOK_S = 10.0, 60.0, 0.5
 """Seconds to reach the scheduler, for a short answer of it or of a worker, and between two looks for new workers."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
-_GUIDE = "see docs/guides/cluster.md"
+_TLS = "For tls://, set DASK_CONFIG, whose paths start at the working folder; see docs/guides/cluster.md"
 
 
 @dataclass
@@ -66,7 +66,7 @@ def connect(cluster: Any, most: int | None) -> Iterator[Cluster]:
             try:
                 client = stack.enter_context(distributed.Client(cluster, timeout=CONNECT_S, set_as_default=False))
             except (OSError, ValueError, TypeError, RuntimeError) as error:
-                hint = f"use the address that `dask scheduler` prints, and with tls:// the certificate; {_GUIDE}"
+                hint = f"use the address that the scheduler prints. {_TLS}"
                 raise ClusterError(f"the cluster {cluster} cannot be reached: {error}", hint=hint) from None
         connected = stack.enter_context(contextlib.closing(Cluster(client, most)))
         connected.open()

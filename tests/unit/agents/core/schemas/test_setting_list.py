@@ -81,7 +81,10 @@ def test_each_setting_has_an_option_or_a_reason(words: str, lacks: str) -> None:
         command = command.get_command(None, word)
     options = [name for option in command.params for name in option.opts]
     assert len(options) == len(set(options))
-    lacks += " --sites --like --code --initial --python --param --skip-alone --masked" * (words != "run start")
+    lacks += " --code --initial --python --param" * (
+        words not in ("run start", "simulate", "compare", "cross-validate")
+    )
+    lacks += " --sites --like --skip-alone --masked" * (words != "run start")
     lacks += " --visitors --visitors-per-address --classes" * (words != "run start")
     assert {each.option for each in SETTINGS if not each.why_no_option} - set(options) == set(lacks.split())
 

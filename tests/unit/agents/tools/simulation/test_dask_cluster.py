@@ -1,6 +1,7 @@
 """Simulations and experiments on a real Dask cluster."""
 
 import contextlib
+import json
 import signal
 import socket
 import subprocess
@@ -52,10 +53,12 @@ def test_a_sweep_has_the_same_results_and_files_travel_once(cluster, tmp_path, m
     monkeypatch.setattr(Parcels, "packed", lambda self, digest: sent.append(digest) or packed(self, digest))
     monkeypatch.chdir(tmp_path)
     softmax(tmp_path)
+    (tmp_path / "labels.json").write_text(json.dumps({f"user-00{at}": ["bag", "coat"] * 10 for at in range(4)}))
+    monkeypatch.setenv("FEDBUS_LABELS_FILE", "labels.json")
     (tmp_path / "phones.csv").write_text("examples_per_s\n5\n50\n")
     runs = [
         {"name": "code", "sources.code": "softmax.py", "strategy": Halved},
-        {"name": "engine", "held_back": 0.2, "devices": "phones.csv"},
+        {"name": "engine", "held_back": 0.2, "devices": "phones.csv", "labelling.provider": "recorded"},
     ]
     here, there = (fedbus.sweep(users=4, rounds=1, runs=runs, cluster=each) for each in (None, cluster.address))
     assert (there.digest, there.problems) == (here.digest, {})

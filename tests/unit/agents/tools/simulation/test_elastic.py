@@ -10,9 +10,9 @@ from dataclasses import dataclass
 import numpy as np
 import pytest
 
-from fedbus.agents.tools.simulation.learner import RoundInputs
+from fedbus.agents.tools.simulation.learner import Learner, RoundInputs
 from fedbus.agents.tools.simulation.processes import Mailbox
-from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch, TimeShares
+from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.agents.tools.simulation.workers import Elastic, WorkerFailedError, shrinking_parts
 
 
@@ -21,11 +21,13 @@ class Task:
     user: str
 
 
-class PairLearner:
+class PairLearner(Learner):
     """Trains two users in each call. The update of a user names both."""
 
+    engine = scores = None
+
     def __init__(self) -> None:
-        self.arithmetic = Stopwatch()
+        super().__init__(None)
 
     def at_once(self, spec: object) -> int:
         return 2

@@ -107,7 +107,7 @@ def test_the_error_of_a_site_is_shown_in_full():
         ({"model": "perceptron"}, "two first models"),
         ({"masked": True, "protection": {"epsilon": 1}}, "without noise"),
         ({"masked": True, "sites": {"lyon": "lyon.csv"}}, "fewer than 3"),
-        ({"sites": None}, "only for runs at sites"),
+        ({"sites": None}, "a file or folder for each"),
         ({"sites": ["lyon"]}, "the data of each site"),
         ({"devices": "phones"}, "not for sites"),
     ],

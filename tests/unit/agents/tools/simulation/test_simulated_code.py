@@ -81,7 +81,9 @@ def test_cross_validation_scores_the_users_who_did_not_train(tmp_path):
     [
         (("def evaluate", "def other"), {}, "needs its function evaluate"),
         (("def initial", "def other"), {}, "no function initial"),
-        (('"loss"', '"error"'), {}, "neither an accuracy"),
+        (('"loss"', '"error"'), {}, "evaluate returned {'error': "),
+        (('{"loss"', '{"accuracy": 80, "loss"'), {}, "from 0 to 1"),
+        (None, {"params": {"layers": [8, 4]}}, "write a list as a text"),
         (("np.loadtxt", "np.loadtext"), {}, "bern: loading.py: load failed"),
         (None, {"data": None}, "a file or folder for each"),
         (None, {"users": 9}, "reads the data, so"),
@@ -110,3 +112,13 @@ def test_imports_from_the_folder_belong_to_the_code(tmp_path):
     for name, text in (files | {"unused.py": ""}).items():
         (tmp_path / name).write_text(text)
     assert with_imports(read_source(str(tmp_path / "a.py"))).files.keys() == files.keys()
+    (tmp_path / "p/c.py").write_text("import importlib")
+    assert with_imports(read_source(str(tmp_path / "a.py"))).files.keys() == {*files, "unused.py"}
+
+
+def test_params_keep_their_types_and_a_typo_is_noted(tmp_path, caplog):
+    settings = loading(tmp_path)
+    (tmp_path / "clinics/README.md").write_text("no user")
+    run = fedbus.simulate(**settings, params={"step": np.int64(1), "gate": "False", "stepp": 2})
+    assert repr(next(run.events()).data.config.params) == "{'step': 1, 'gate': False, 'stepp': 2}"
+    assert re.findall(r"never names the param (\w+)", caplog.text) == ["stepp"]

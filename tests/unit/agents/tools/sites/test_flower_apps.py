@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import hashlib
 from pathlib import Path
 
 import numpy as np
 import pytest
 
+import fedbus
 from benchmarks.peers.environments import PEERS
 from fedbus.agents.runtime.own_code.model import code_digest
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from tests.own_code import opened, python_from_pypi, python_with, task
+from tests.simulated_code import models
 
 # The first test waits for pip to install flwr, which takes minutes while other tests use all cores.
 pytestmark = pytest.mark.timeout(600)
@@ -110,3 +113,14 @@ def test_the_digest_covers_the_modules_of_an_app_but_not_its_environment(tmp_pat
     assert code_digest(ours) == code_digest(theirs)
     (tmp_path / "b" / "ward" / "more.py").touch()
     assert code_digest(ours) != code_digest(theirs)
+
+
+@pytest.mark.large
+def test_a_simulation_keeps_the_state_of_each_user(python, tmp_path):
+    code, client = app_in(tmp_path / "app", MESSAGES), tmp_path / "app/ward/client.py"
+    client.write_text(client.read_text().replace("assert node ==", "assert node['partition-id'] == 0 or node =="))
+    for name in ("lyon", "oslo"):
+        (tmp_path / "data" / name).mkdir(parents=True)
+    sources = {"code": code, "python": python, "initial": tmp_path / "app/first.npz", "data": tmp_path / "data"}
+    run = fedbus.simulate(**sources, params={"lr": 0.5}, rounds=2)
+    assert models(run)[-1][0] == hashlib.sha256(np.array([1, 1, 5 + 1 + 3], "f4")).hexdigest()
