@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -12,7 +13,7 @@ from typing import Annotated, Any, cast, get_args
 
 import typer
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
@@ -242,13 +243,21 @@ async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResul
 @contextmanager
 def _progress(rounds: int) -> Iterator[Any]:
     """Show how far a run is. Yield a function that takes its events."""
-    done = 0
-    with progress_bar("rounds", rounds) as show, repeating(lambda text: show(done, text=text)) as begin:
+    done, counts = 0, Counter[type]()
+
+    def with_updates(text: str) -> str:
+        arrived, tasks = counts[UpdateSubmitted], counts[TaskAssigned]
+        return text + f", {arrived:,} of {tasks:,} updates" * (0 < arrived < tasks)
+
+    with progress_bar("rounds", rounds) as show, repeating(lambda text: show(done, text=with_updates(text))) as begin:
         begin("evaluating the base model, and training round 1")
 
         def watch(stored: Stored) -> None:
             nonlocal done
-            if isinstance(data := stored.event.data, ModelEvaluated):
+            counts[type(data := stored.event.data)] += 1
+            if isinstance(data, RoundPlanned):
+                counts.clear()
+            elif isinstance(data, ModelEvaluated):
                 metric, done = data.updated.metric, data.round
                 begin(f"round {data.round}: {metric.name} {metric.text(data.updated.value)}")
 
