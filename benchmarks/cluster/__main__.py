@@ -118,10 +118,10 @@ def users() -> None:
 def cifar_slice() -> None:
     """Time the later rounds of this workload, also with Flower."""
     settings = json.loads((CIFAR / SETTINGS).read_text())
-    ours = _race("cifar-slice", lambda cluster: _simulation(settings, cluster, together=True), 50, "at most 1.3")
     with ray_cluster() as address, (BUILD / "flower-on-ray.log").open("w") as log:
         command = [python_of("flower"), "-m", "benchmarks.peers.flower.simulation", str(CIFAR), str(CIFAR / "ray.json")]
         subprocess.run([*command, address], env=environment(), stdout=log, stderr=log, check=True, timeout=1800)
+    ours = _race("cifar-slice", lambda cluster: _simulation(settings, cluster, together=True), 50, "at most 1.3")
     flower = Rounds.model_validate_json((CIFAR / "ray.json").read_text())
     report("cluster_flower", ours=ours.seconds, reference=fmean(flower.seconds[1:]), unit="s", goal="at most 0.5")
     assert abs(flower.accuracies[-1] - ours.accuracy) < 0.02, "the accuracies differ"

@@ -95,10 +95,21 @@ def ray_cluster() -> Iterator[str]:
     os.environ.update(RAY_AUTH_MODE="token", RAY_AUTH_TOKEN=secrets.token_hex())
     ray = [str(Path(python).with_name("ray")), "start", "--disable-usage-stats"]
     head = [*ray, "--head", "--num-cpus=0", "--include-dashboard=false", f"--node-ip-address={CALLER}"]
-    # The head ends with the benchmark's namespace of processes.
     subprocess.run(head, env=environment(), check=True, capture_output=True)
     worker = [*ray, "--block", f"--address={address}", "--num-cpus=1", "--node-ip-address={}"]
-    wait = f"import ray, time\nray.init({address!r})\nwhile ray.cluster_resources().get('CPU', 0) < 2: time.sleep(0.2)"
-    with machine(worker, 0, sees_data=True), machine(worker, 1, sees_data=True):
-        subprocess.run([python, "-c", wait], env=environment(), check=True, capture_output=True, timeout=120)
+    wait = "import ray, time\nray.init({!r})\nwhile ray.cluster_resources().get('CPU', 0) <= {}: time.sleep(0.2)"
+    with contextlib.ExitStack() as workers:
+        workers.callback(_kill_children)
+        # In turn, because workers that start together choose the same name for a socket.
+        for core in range(2):
+            workers.enter_context(machine(worker, core, sees_data=True))
+            joined = [python, "-c", wait.format(address, core)]
+            subprocess.run(joined, env=environment(), check=True, capture_output=True, timeout=120)
         yield address
+
+
+def _kill_children() -> None:
+    """Kill Ray's daemons. This process is the first of its namespace, so it has adopted them."""
+    for child in psutil.Process().children(recursive=True):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            child.kill()

@@ -69,7 +69,8 @@ export function furtherCriterion({ best_by, has }: RunView, score: Score | undef
 
 /** Return the `criteriaIn` of the run's newest score, or the expected ones. The first is the run's main measure. */
 export function reportedCriteria(view: RunView): readonly [string, ...string[]] {
-  if (view.has.held_out) return [DEFAULT_CRITERION, 'loss'];
+  // Own code chooses its measures, also for held-out examples on the server.
+  if (view.has.held_out && view.kind !== 'code') return [DEFAULT_CRITERION, 'loss'];
   const score =
     scoredRounds(view).at(-1)?.score ??
     [...view.real_users.values()].flatMap(({ evaluations }) => [...evaluations.values()]).find((it) => it.score)?.score;

@@ -198,11 +198,9 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       view.real_users.get(event.data.user)?.evaluations.set(event.data.round, event.data);
       break;
     case 'fedbus.model.evaluated':
-      if (event.data.users.length > 0) {
-        view.pooled.set(event.data.round, event.data.users);
-        // The loss decides if the users' own code does not report the run's criterion.
-        view.best_by = event.data.best_by;
-      }
+      if (event.data.users.length > 0) view.pooled.set(event.data.round, event.data.users);
+      // The loss decides if own code does not report the run's criterion.
+      if (event.data.users.length > 0 || event.data.by_code) view.best_by = event.data.best_by;
       if (view.base === null) {
         view.base = event.data.base;
         view.base_halves = event.data.base_halves;
