@@ -140,7 +140,8 @@ def simulate(
         print(run.table("rounds"))
 
     The setting ``strategy`` can also be your own class. ``protection={"epsilon": 8}`` simulates a protected run, and
-    issues a ``ProtectionWarning`` if that run has weaknesses.
+    issues a ``ProtectionWarning`` if that run has weaknesses. ``code="study.py"`` trains with a file of your own code,
+    which gets the values of ``params``.
 
     Args:
         config: All settings at once instead of keyword arguments, as for ``Fedbus.start``.

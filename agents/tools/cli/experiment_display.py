@@ -135,7 +135,7 @@ class ExperimentDisplay:
                 "another command simulates the same runs in this folder, so both share the work", soft_wrap=True
             )
         if isinstance(step, RunDone) and (step.problem or not errors.is_terminal):
-            # Many runs often fail with the same traceback, whose last line says enough after the first time.
+            # Many runs can fail with the same traceback. Print it whole only once.
             lines = self.progress.line(step).splitlines()
             is_known = [*self.progress.problems.values()].count(step.problem) > 1
             for line in [lines[0], *lines[1:][-1:]] if is_known else lines:

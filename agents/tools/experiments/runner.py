@@ -1,4 +1,4 @@
-"""Define what simulates the runs of an experiment, here or on a cluster, and what it does for each of them."""
+"""Simulate and record one run of an experiment, and define the interface of local processes and clusters."""
 
 from __future__ import annotations
 

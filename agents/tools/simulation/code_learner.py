@@ -105,7 +105,7 @@ class CodeLearner(Learner):
         return pool
 
     def _select(self, user: str, part: int, shard: Ref | None, labels: Sequence[int | None] = ()) -> int | None:
-        """Give the code a user's examples. Return their number, or None if the code tells it only afterwards."""
+        """Give the code a user's examples. Return their number, or None if only the code's result has it."""
         reply = self._process.call("select", site=user)
         if path := self._code.data.get(user):
             reply = reply or self._call("load", user, data=str(path.absolute()), held_out=None)
