@@ -14,7 +14,7 @@ from types import ModuleType
 
 import pytest
 
-HEAVY = frozenset({"mlflow", "peft", "playwright", "tensorboard", "torch", "transformers", "wandb"})
+HEAVY = frozenset({"distributed", "mlflow", "peft", "playwright", "tensorboard", "torch", "transformers", "wandb"})
 """Packages that take seconds to import, or that drive a browser."""
 _test_is_running = False
 

@@ -8,6 +8,7 @@ import os
 import secrets
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -95,11 +96,13 @@ def ray_cluster() -> Iterator[str]:
     os.environ.update(RAY_AUTH_MODE="token", RAY_AUTH_TOKEN=secrets.token_hex())
     ray = [str(Path(python).with_name("ray")), "start", "--disable-usage-stats"]
     head = [*ray, "--head", "--num-cpus=0", "--include-dashboard=false", f"--node-ip-address={CALLER}"]
-    subprocess.run(head, env=environment(), check=True, capture_output=True)
     worker = [*ray, "--block", f"--address={address}", "--num-cpus=1", "--node-ip-address={}"]
     wait = "import ray, time\nray.init({!r})\nwhile ray.cluster_resources().get('CPU', 0) <= {}: time.sleep(0.2)"
     with contextlib.ExitStack() as workers:
+        # Later programs would find this cluster's address in Ray's usual folder, and try it outside the namespace.
+        os.environ["RAY_TMPDIR"] = workers.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
         workers.callback(_kill_children)
+        subprocess.run(head, env=environment(), check=True, capture_output=True)
         # In turn, because workers that start together choose the same name for a socket.
         for core in range(2):
             workers.enter_context(machine(worker, core, sees_data=True))

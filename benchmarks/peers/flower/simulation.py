@@ -30,7 +30,9 @@ if __name__ == "__main__":
         num_supernodes=Task(Path(sys.argv[1])).plan.users,
         # One core per client, so two clients train at the same time, each on one thread.
         backend_config={
-            "init_args": {"address": sys.argv[3]} if sys.argv[3:] else {"num_cpus": 2, "_node_ip_address": "127.0.0.1"},
+            "init_args": {"address": sys.argv[3]}
+            if sys.argv[3:]
+            else {"address": "local", "num_cpus": 2, "_node_ip_address": "127.0.0.1"},
             "client_resources": {"num_cpus": 1, "num_gpus": 0},
         },
     )
