@@ -209,7 +209,7 @@ function Subject({ run }: { run: OpenRun }): JSX.Element {
       : shortList(classes.map(displayName), 3));
   const noise = Number(settings.get('labelling.error_rate') ?? 0);
   const facts = {
-    Model: manifest?.name ?? (((!has.labels || view.kind === 'code') && has.subject) || NONE),
+    Model: manifest?.name ?? (((!has.labels || kind === 'code') && has.subject) || NONE),
     Data: `${thingsOf(kind)} ${has.labels ? `of ${quantity(users, 'users')}` : has.visitors ? 'that visitors keep' : `that stay at ${quantity(users, 'sites')}`}${names ? ` (${names})` : ''}`,
     Labels: noise > 0 ? `${percent(noise)} wrong on purpose` : settings.get('labelling.model'),
     Strategy: settings.get('strategy'),
