@@ -132,6 +132,7 @@ FIELDS: dict[str, Any] = {
     "updates": MAX_SIMULATED_USERS,
     "examples": MANY,
     "images": MANY,
+    "by_code": True,
     "best_by": f"precision:{TEXT[:MAX_CLASS_NAME]}",
     "base": SCORE,
     "updated": SCORE,
