@@ -148,7 +148,8 @@ def test_a_stopped_sweep_leaves_no_work_and_continues(cluster, tmp_path, name):
         f'rounds = 2\nsources = {{code = "loading.py", data = "clinics"}}\ngrid.params.gate = ["", "{tmp_path}"]'
     )
     command = [sys.executable, "-m", "fedbus", "sweep", file, "-o", "out", "--cluster", cluster.address, "--workers=1"]
-    with subprocess.Popen(command, cwd=tmp_path) as process:
+    # A shell starts background jobs with SIGINT ignored, and their children inherit that.
+    with subprocess.Popen(["env", "--default-signal=INT", *command], cwd=tmp_path) as process:
         try:
             pids = until(lambda: waiting(tmp_path))
         finally:
