@@ -1,4 +1,4 @@
-"""Start programs in network namespaces of their own, joined by a bridge. This process must have its own one too."""
+"""Start programs in separate network namespaces, joined by a bridge. Call this only inside a new namespace."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Describe the own code of a run with simulated users, who share one child process."""
+"""Hold a simulation's own code, and the child process that runs it for all users."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ class Runner(Protocol):
         """Return the number of workers for the next of so many runs, or 0 if it has to wait."""
 
     def start(self, run: PlannedRun, path: Path, workers: int) -> None:
-        """Start a run, whose recording belongs at ``path``."""
+        """Start a run that writes its recording to ``path``."""
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
         """Wait at most ``STOP_CHECK_S`` for news of runs, and yield them. A run's last is the result of ``record``."""

@@ -34,7 +34,7 @@ TRIES = 3
 CONNECT_S, ANSWER_S, LOOK_S = 10.0, 60.0, 0.5
 """Seconds to reach the scheduler, for a short answer of it or of a worker, and between two looks for new workers."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
-_TLS = "For tls://, set DASK_CONFIG, whose paths start at the working folder; see docs/guides/cluster.md"
+_TLS = "For tls://, set DASK_CONFIG. Its paths are relative to the working folder; see docs/guides/cluster.md"
 
 
 @dataclass
