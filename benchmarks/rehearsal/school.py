@@ -49,13 +49,19 @@ async def lesson_command(model: Path, environment: dict[str, str] | None = None)
 
 @dataclass
 class School:
-    """The teacher's page and the phones. ``phones`` has their pages in the order of their numbers."""
+    """The teacher's page and the phones.
+
+    Attributes:
+        phones: their pages, in the order of their numbers.
+        cheating: for the untrained model and each round, the worst cheating among the updates that counted.
+    """
 
     browser: Browser
     things: Sequence[str]
     camera: Camera
     teacher: Page = field(init=False)
     phones: list[Page] = field(default_factory=list)
+    cheating: list[str] = field(default_factory=list)
 
     async def arrive(self, link: str) -> None:
         """Open the teacher's link. The page then offers ``HOST`` to phones, as if the laptop were in a network."""
@@ -68,6 +74,7 @@ class School:
                 with contextlib.suppress(Exception):
                     await route.abort()
             else:
+                self.cheating = [result["cheating"] for result in view.get("rounds", ())]
                 await route.fulfill(json=view | {"addresses": [f"http://{HOST}:{urlsplit(link).port}/"]})
 
         self.teacher = await self.browser.new_page(viewport={"width": 1280, "height": 720})

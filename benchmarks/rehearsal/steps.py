@@ -13,6 +13,8 @@ from benchmarks.rehearsal.school import FLAG, Camera, School, lesson_command, sh
 from fedbus.agents.tools.system.chromium import find_chromium
 
 HONEST_ROUNDS, QUIET_ROUNDS, LOUD_ROUNDS, DEFENDED_ROUNDS = 3, 1, 2, 4
+MOST_REPEATS = 20
+"""Most further rounds for a saboteur who is late. A round closes without its slowest phones."""
 OnScreen = Callable[[str, Page], Awaitable[None]]
 """Gets the name of each screen, and the page while it shows that screen."""
 
@@ -79,6 +81,10 @@ async def rehearse(school: School, link: str, phones: int, on_screen: OnScreen) 
     await show("5a-quiet", saboteurs[0])
     await school.shout(saboteurs)
     await train("loud", LOUD_ROUNDS)
+    for _ in range(MOST_REPEATS):
+        if school.cheating[rounds] == "loud":
+            break
+        await train("loud", 1)
     await show("5b-loud", saboteurs[0])
     # The switch works while the training runs.
     await school.press("Keep training")

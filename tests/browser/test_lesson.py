@@ -17,7 +17,7 @@ import pytest_asyncio
 from PIL import Image, ImageDraw
 from playwright.async_api import Browser, Page, expect
 
-from benchmarks.rehearsal.school import FLAG, School, lesson_command, shown
+from benchmarks.rehearsal.school import FLAG, WAIT_MS, School, lesson_command, shown
 from benchmarks.rehearsal.steps import rehearse
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.lesson import rounds
@@ -216,7 +216,8 @@ async def test_a_class_goes_through_all_six_steps(
         await page.evaluate(AXE.read_text())
         assert await problems_of(page) == [], name
         if name == "projector-5c-defended":
-            await expect(page.locator(".changes i").last).to_have_attribute("data-ignored", "true")
+            # The training goes on, so a saboteur who is late for this round takes part in a later one.
+            await expect(page.locator(".changes i").last).to_have_attribute("data-ignored", "true", timeout=WAIT_MS)
         side = "Width" if name.startswith("phone") else "Height"
         assert await page.evaluate(f"document.documentElement.scroll{side} <= inner{side}"), f"{name} scrolls"
 
