@@ -111,8 +111,8 @@ def simulate_runs(
     Args:
         workers: the largest number of processes that train at the same time. Default: one for each core.
         stop: returns whether to stop early. It is called several times a second.
-
         cluster: the Dask cluster that simulates in place of this machine, as ``connect`` takes it.
+
     Raises:
         SimulationRefusedError: ``workers`` is not a whole number from 1.
         ClusterError: the cluster cannot be used.

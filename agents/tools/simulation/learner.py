@@ -73,7 +73,6 @@ class RoundInputs:
     states: Mapping[str, bytes] = field(default_factory=dict)
     masks_from: int | None = None
     predicts: bool = True
-
     summing: RunConfig | None = None
 
     @cached_property
@@ -121,7 +120,6 @@ class TrainedUpdate:
     metrics: UpdateMetrics | None
     problem: str = ""
     state: bytes | None = None
-
     summed_bytes: int = 0
     total: bytes = b""
 

@@ -110,7 +110,6 @@ class SimulationOptions:
     pooled: DecodedDataset | None = None
     restarts: Sequence[Restart] = ()
     watch: Callable[[Stored], object] | None = None
-
     cluster: object = None
     labels: Sequence[Payload] = ()
     files: Mapping[str, Path] = field(default_factory=dict)
