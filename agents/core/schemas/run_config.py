@@ -576,7 +576,8 @@ class RunConfig(Frozen):
         plain = {name: value.tolist() if hasattr(value, "tolist") else value for name, value in params.items()}
         for name, value in plain.items():
             if not isinstance(value, bool | int | float | str):
-                raise ValueError(f'{name} is a number, true, false or a text; write a list as a text, such as "8,4"')
+                remedy = 'write a list as a text, such as "8,4", or under [grid] to sweep over its values'
+                raise ValueError(f"{name} is a number, true, false or a text; {remedy}")
         return {name: value == "True" if value in ("True", "False") else value for name, value in plain.items()}
 
     @field_validator("attack", mode="before")

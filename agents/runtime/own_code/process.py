@@ -20,6 +20,7 @@ TIME_LIMIT_S = 24 * 3600.0
 """Longest call of the code, unless the run has its own limit."""
 _UNFIT = 78
 _PYTHON_HINT = "name an interpreter that has the code's packages, as in --python .venv/bin/python"
+_PACKAGE_HINT = "install it on that machine, or name an interpreter that has it: --python, or sources.python in a file"
 # The child's modules get a package of their own, so that no folder of fedbus is on the user's module path.
 _START = f"""
 import sys
@@ -116,7 +117,7 @@ class CodeProcess:
             hint = f"the ServerApp does not run, so the run needs its config as --param; {GUIDE}"
             hint = hint if self._source.app and "KeyError" in reply["raised"] else GUIDE
             raise OwnCodeError(
-                f"{what} failed:\n{reply['raised']}", hint=_PYTHON_HINT if reply["lacks_package"] else hint
+                f"{what} failed:\n{reply['raised']}", hint=_PACKAGE_HINT if reply["lacks_package"] else hint
             )
         return reply
 

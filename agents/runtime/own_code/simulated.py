@@ -36,8 +36,9 @@ class OwnCode:
         return vars(self) | {"_running": []}
 
     def process(self, config: RunConfig) -> CodeProcess:
-        """Return the process that has imported the code. It has one thread, so that the cores change no result."""
-        if not self._running:
+        """Return a living process that has imported the code. It has one thread, so that the cores change no result."""
+        if not (self._running and self._running[0].is_alive):
+            self.close()
             self._running.append(process := CodeProcess(self.source, self.python, ONE_THREAD))
             process.import_code(seed=config.seed, params=config.params, sites=sorted(self.data))
         return self._running[0]

@@ -265,6 +265,8 @@ def _check_keys(content: Settings, table: str) -> None:
                 raise RunFileError(f"{name} belongs under sources", hint=f"write sources.{name}")
             names = [each.name for each in known.values()]
             suggestion = f"did you mean {near}? " if (near := _similar(name, table, names)) else ""
+            if content.get("code_digest"):
+                suggestion = f"for the code, write params.{name}; {suggestion}"
             raise RunFileError(
                 f"a run has no setting {f'{table}.' if table else ''}{name}",
                 hint=f"{suggestion}there are {', '.join(names)}",

@@ -173,7 +173,8 @@ def simulate_and_write(
     print_notices(without_waiting(start_notices(file, copies.objects if copies else None, is_simulated=True)))
     if not options.predictions and (reason := reason_for_predictions(file.config)):
         errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
-    with _progress(file.config.rounds) as watch:
+    first = "waiting for the cluster" if options.cluster else "evaluating the base model, and training round 1"
+    with _progress(file.config.rounds, first) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
         simulated = simulate(run, file.config, file.sources, chosen, copies)
     # Neither CUDA nor the threads of torch survive a fork.
@@ -241,8 +242,8 @@ async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResul
 
 
 @contextmanager
-def _progress(rounds: int) -> Iterator[Any]:
-    """Show how far a run is. Yield a function that takes its events."""
+def _progress(rounds: int, first: str) -> Iterator[Any]:
+    """Show how far a run is, or ``first`` until a model has scores. Yield a function that takes its events."""
     done, counts = 0, Counter[type]()
 
     def with_updates(text: str) -> str:
@@ -250,7 +251,7 @@ def _progress(rounds: int) -> Iterator[Any]:
         return text + f", {arrived:,} of {tasks:,} updates" * (0 < arrived < tasks)
 
     with progress_bar("rounds", rounds) as show, repeating(lambda text: show(done, text=with_updates(text))) as begin:
-        begin("evaluating the base model, and training round 1")
+        begin(first)
 
         def watch(stored: Stored) -> None:
             nonlocal done

@@ -54,6 +54,7 @@ def sweep(
 ) -> None:
     """Simulate a run for each combination of settings and seed, and write the results as tables.
 
+    All settings are in the file, also own code (sources.code) and its values (params.NAME).
     If it is interrupted, the same command continues it. Exit with 1 if a run failed.
     """
     changes = {"metric": metric, CENTRAL: central, **Speed(together, engine, device).given()}

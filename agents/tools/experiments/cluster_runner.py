@@ -21,6 +21,7 @@ from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.cluster.connection import Cluster
 from fedbus.agents.tools.simulation.cluster.parcels import ClusterError, Parcels, pickled
 from fedbus.agents.tools.simulation.devices_by_name import with_files
+from fedbus.agents.tools.simulation.processes import WorkerFailedError
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, run_to_end, start_and_label
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.bus import MemoryBus
@@ -85,18 +86,18 @@ def _labels_of(run: PlannedRun) -> list[Payload]:
 
 def _simulate(
     run: PlannedRun, name: str, options: SimulationOptions, strategy: type[AnyStrategy], report: Callable[[Step], None]
-) -> dict[str, bytes] | str:
-    """Simulate a run on a worker. Return its files, or why it failed."""
+) -> dict[str, bytes]:
+    """Simulate a run on a worker, and return its files. Raise WorkerFailedError if it fails."""
     name_of(strategy, run.config.strategy)
     with temporary_folder("run") as folder:
-        problem = record(run, folder / name, options, report)
-        return problem or {path.name: path.read_bytes() for path in folder.iterdir()}
+        if problem := record(run, folder / name, options, report):
+            raise WorkerFailedError(problem)
+        return {path.name: path.read_bytes() for path in folder.iterdir()}
 
 
 def _write(ended: Future[Any], recording: Path) -> str:
     try:
-        if isinstance(files := ended.result(), str):
-            return files
+        files = ended.result()
     except ClusterError:
         raise
     except FedbusError as error:

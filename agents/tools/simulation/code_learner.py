@@ -106,6 +106,9 @@ class CodeLearner(Learner):
 
     def _select(self, user: str, part: int, shard: Ref | None, labels: Sequence[int | None] = ()) -> int | None:
         """Give the code a user's examples. Return their number, or None if only the code's result has it."""
+        if not self._process.is_alive:
+            # An earlier job of this worker has failed, and the caller may read this job's result first.
+            del self._process
         reply = self._process.call("select", site=user)
         if path := self._code.data.get(user):
             reply = reply or self._call("load", user, data=str(path.absolute()), held_out=None)

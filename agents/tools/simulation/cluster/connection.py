@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import os
 import pickle
 import pkgutil
 import warnings
@@ -34,7 +35,6 @@ TRIES = 3
 CONNECT_S, ANSWER_S, LOOK_S = 10.0, 60.0, 0.5
 """Seconds to reach the scheduler, for a short answer of it or of a worker, and between two looks for new workers."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
-_TLS = "For tls://, set DASK_CONFIG. Its paths are relative to the working folder; see docs/guides/cluster.md"
 
 
 @dataclass
@@ -66,11 +66,32 @@ def connect(cluster: Any, most: int | None) -> Iterator[Cluster]:
             try:
                 client = stack.enter_context(distributed.Client(cluster, timeout=CONNECT_S, set_as_default=False))
             except (OSError, ValueError, TypeError, RuntimeError) as error:
-                hint = f"use the address that the scheduler prints. {_TLS}"
+                hint = f"{_connection_hint(str(cluster), error)}; see docs/guides/cluster.md"
                 raise ClusterError(f"the cluster {cluster} cannot be reached: {error}", hint=hint) from None
         connected = stack.enter_context(contextlib.closing(Cluster(client, most)))
         connected.open()
         yield connected
+
+
+def _connection_hint(address: str, error: Exception) -> str:
+    """Return the likely remedy. Dask's errors name no file, and it ignores a DASK_CONFIG that does not exist."""
+    config = os.environ.get("DASK_CONFIG")
+    if config and not os.path.exists(config):
+        return f"correct DASK_CONFIG, because {os.path.abspath(config)} does not exist"
+    if isinstance(error, FileNotFoundError):
+        return f"a key or certificate in Dask's config is missing; relative paths start at {os.getcwd()}"
+    if not address.startswith("tls://"):
+        return "use the address that the scheduler prints, with tls:// if it has that"
+    return "use the address that the scheduler prints, and let DASK_CONFIG name a file with its certificate"
+
+
+def _with_worker(error: FedbusError, address: str) -> FedbusError:
+    """Return the error of a job with the address of its worker, which may lack a package or a file."""
+    error.args = (f"on worker {address}: {error.message}",)
+    if "FileNotFoundError" in error.message:
+        error.hint = "only Python files travel with own code; name others by an absolute path that each worker has"
+        error.__notes__ = [error.hint]
+    return error
 
 
 class Cluster:
@@ -205,7 +226,7 @@ class Cluster:
                 self._changed.notify_all()
             if isinstance(answer := "the worker was lost" if attempt.cancelled() else attempt.result(), bytes):
                 if isinstance(result := pickle.loads(answer), FedbusError):
-                    raise result
+                    raise _with_worker(result, worker.address)
                 return result
             worker.has.clear()
             if left and not self._failure:

@@ -2,12 +2,14 @@
 
 import contextlib
 import json
+import re
 import signal
 import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
+import dask
 import numpy as np
 import psutil
 import pytest
@@ -17,8 +19,9 @@ from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.tools.simulation.cluster.connection import connect
 from fedbus.agents.tools.simulation.cluster.parcels import ClusterError, Parcels
+from fedbus.bus.errors import FedbusError
 from tests.dask_cluster import DaskCluster, until
-from tests.simulated_code import loading, models, softmax
+from tests.simulated_code import LOADING, loading, models, softmax
 
 
 @pytest.fixture(scope="module")
@@ -136,8 +139,28 @@ def test_failing_runs_are_not_repeated_without_end(cluster, tmp_path):
     result = fedbus.sweep(**loading(tmp_path), params={"gate": str(tmp_path)}, grid=grid, cluster=cluster.address)
     assert result.problems.keys() == {"kill, seed 0", "raise, seed 0"}
     assert "3 attempts failed" in result.problems["kill, seed 0"]
-    assert "AssertionError: a mistake" in result.problems["raise, seed 0"]
+    assert re.match(r"(?s)on worker tcp://.*AssertionError: a mistake", result.problems["raise, seed 0"])
     assert len([*tmp_path.glob("*.waits")]) == 3 + 1 + 1
+
+
+@pytest.mark.parametrize(
+    ("line", "error", "hint"),
+    [
+        ("import only_here", "No module named 'only_here'", "install it on that machine"),
+        ("open(__file__ + '.json').close()", "FileNotFoundError", "only Python files travel"),
+    ],
+)
+def test_what_a_worker_lacks_is_named(cluster, tmp_path, monkeypatch, line, error, hint):
+    settings = loading(tmp_path)
+    (tmp_path / "loading.py").write_text(line + LOADING)
+    (tmp_path / "loading.py.json").touch()
+    (tmp_path / "packages").mkdir()
+    (tmp_path / "packages/only_here.py").touch()
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "packages"))
+    # With one place, the evaluation of the base model fails first, and the training follows in the same process.
+    with pytest.raises(FedbusError, match=f"(?s)on worker tcp://.*import failed.*{error}") as raised:
+        fedbus.simulate(**settings, cluster=cluster.address, workers=1)
+    assert hint in raised.value.hint
 
 
 @pytest.mark.in_ci("SIGINT")
@@ -187,13 +210,23 @@ def test_a_lost_scheduler_ends_the_command(empty, caplog, monkeypatch):
             sweep.result(100)
 
 
-def test_a_wrong_address_is_explained(monkeypatch):
+def test_a_wrong_address_is_explained(monkeypatch, tmp_path):
     monkeypatch.setattr("fedbus.agents.tools.simulation.cluster.connection.CONNECT_S", 0.2)
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
-        for scheme in ("tcp", "tls", "http"):
-            with pytest.raises(ClusterError, match="cannot be reached"):
+
+        def hint(scheme):
+            with pytest.raises(ClusterError, match="cannot be reached") as raised:
                 fedbus.simulate(cluster=f"{scheme}://127.0.0.1:{unused.getsockname()[1]}")
+            return raised.value.hint
+
+        assert "with tls://" in hint("tcp")
+        assert "with tls://" in hint("http")
+        assert "let DASK_CONFIG name a file" in hint("tls")
+        with dask.config.set({f"distributed.comm.tls.{key}": "absent.pem" for key in ("ca-file", "client.cert")}):
+            assert "certificate in Dask's config is missing" in hint("tls")
+        monkeypatch.setenv("DASK_CONFIG", str(tmp_path / "dsak.yaml"))
+        assert "dsak.yaml does not exist" in hint("tls")
 
 
 def test_files_that_are_too_large_or_have_changed_are_not_sent(tmp_path, monkeypatch):

@@ -101,6 +101,30 @@ def test_mistakes_are_named(tmp_path, change, settings, message):
         fedbus.simulate(**settings)
 
 
+def test_a_failed_evaluation_does_not_hide_behind_the_next_job(tmp_path, monkeypatch):
+    settings = loading(tmp_path)
+    (tmp_path / "loading.py").write_text(LOADING.replace('return {"loss"', "return {absent"))
+    train = CodeLearner.train
+
+    def after_an_evaluation(self, tasks, shared):
+        with pytest.raises(FedbusError, match="NameError"):
+            self.scores(shared.base)
+        return train(self, tasks, shared)
+
+    monkeypatch.setattr(CodeLearner, "train", after_an_evaluation)
+    with pytest.raises(FedbusError, match=r"(?s)evaluate failed.*NameError"):
+        fedbus.simulate(**settings, workers=1)
+
+
+def test_a_misplaced_axis_is_explained(tmp_path, monkeypatch):
+    loading(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    for wrong, advice in (({"grid": {"step": [1, 2]}}, "write params.step"), ({"params": {"step": [1, 2]}}, "[grid]")):
+        with pytest.raises(FedbusError) as raised:
+            fedbus.sweep({"sources": {"code": "loading.py", "data": "clinics"}} | wrong)
+        assert advice in raised.value.message + raised.value.hint
+
+
 def test_imports_from_the_folder_belong_to_the_code(tmp_path):
     files = {
         "a.py": "import os, p.b\ntrain = 1",
