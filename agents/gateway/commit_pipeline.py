@@ -149,7 +149,8 @@ class CommitPipeline:
         objects, upload = self._bus.objects, commit.effect.upload
         if commit.checked.state is None:
             with contextlib.suppress(ObjectCorruptError):
-                commit.update = await objects.put_file(self._spool.path(upload), sha256=upload.sha256)
+                # ``put_file`` would hash the bytes twice, and a complete upload does not change.
+                commit.update = await objects.put(commit.checked.update, sha256=upload.sha256)
         else:
             commit.state = await objects.put(commit.checked.state)
             commit.update = await objects.put(commit.checked.update)
