@@ -12,9 +12,10 @@ import logging
 import os
 import pickle
 import pkgutil
+import re
 import warnings
 from collections.abc import Callable, Coroutine, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 from uuid import uuid4
@@ -31,10 +32,12 @@ from fedbus.bus.process.installation import import_package
 T = TypeVar("T")
 log = logging.getLogger(__name__)
 TRIES = 3
-"""Most starts of a job whose worker or process dies. A job that raises an error is not repeated."""
+"""Most starts of a job whose worker or process dies. A job's own error ends it, unless ``_LACK`` matches."""
 CONNECT_S, ANSWER_S, LOOK_S = 10.0, 60.0, 0.5
 """Seconds to reach the scheduler, for a short answer of it or of a worker, and between two looks for new workers."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
+_LACK = re.compile(r"\b(ModuleNotFound|Import|FileNotFound)Error\b.*")
+"""Matches errors that another worker may not have. They come quickly, so one worker would fail most of a sweep."""
 
 
 @dataclass
@@ -42,6 +45,7 @@ class _Worker:
     """A Dask worker with the number of jobs that it can take and has, and the digests of its files."""
 
     address: str
+    name: str
     places: int = 0
     has_gpu: bool = False
     has: set[str] = field(default_factory=set)
@@ -64,6 +68,9 @@ def connect(cluster: Any, most: int | None) -> Iterator[Cluster]:
         warnings.filterwarnings("ignore", "Sending large graph|Mismatched versions")
         if not isinstance(client := cluster, distributed.Client):
             try:
+                if isinstance(cluster, str):
+                    with ThreadPoolExecutor(1) as thread:
+                        thread.submit(asyncio.run, _greet(distributed, cluster)).result()
                 client = stack.enter_context(distributed.Client(cluster, timeout=CONNECT_S, set_as_default=False))
             except (OSError, ValueError, TypeError, RuntimeError) as error:
                 hint = f"{_connection_hint(str(cluster), error)}; see docs/guides/cluster.md"
@@ -71,6 +78,17 @@ def connect(cluster: Any, most: int | None) -> Iterator[Cluster]:
         connected = stack.enter_context(contextlib.closing(Cluster(client, most)))
         connected.open()
         yield connected
+
+
+async def _greet(distributed: Any, address: str) -> None:
+    """Raise OSError unless Dask answers at this address. Its client would wait for ever at a dashboard's port."""
+    security = distributed.Security().get_connection_args("client")
+    try:
+        async with asyncio.timeout(CONNECT_S):
+            (await distributed.comm.connect(address, timeout=CONNECT_S, **security)).abort()
+    except (TimeoutError, MemoryError):
+        # Dask takes the first bytes of another protocol for the size of a message.
+        raise OSError("no scheduler answers there") from None
 
 
 def _connection_hint(address: str, error: Exception) -> str:
@@ -85,9 +103,9 @@ def _connection_hint(address: str, error: Exception) -> str:
     return "use the address that the scheduler prints, and let DASK_CONFIG name a file with its certificate"
 
 
-def _with_worker(error: FedbusError, address: str) -> FedbusError:
-    """Return the error of a job with the address of its worker, which may lack a package or a file."""
-    error.args = (f"on worker {address}: {error.message}",)
+def _with_worker(error: FedbusError, name: str) -> FedbusError:
+    """Return the error of a job with the name of its worker, which may lack a package or a file."""
+    error.args = (f"on worker {name}: {error.message}",)
     if "FileNotFoundError" in error.message:
         error.hint = "only Python files travel with own code; name others by an absolute path that each worker has"
         error.__notes__ = [error.hint]
@@ -106,6 +124,8 @@ class Cluster:
         self._changed, self._sending = asyncio.Condition(), asyncio.Lock()
         self._unfinished: set[Future[Any]] = set()
         self._said: set[str] = set()
+        self._lacking: set[str] | None = set()
+        """The addresses of workers that lack a package or file. It is None once all have, so the code is at fault."""
         self._failure: ClusterError | None = None
 
     def open(self) -> None:
@@ -127,7 +147,7 @@ class Cluster:
     @property
     def places(self) -> int:
         """How many jobs can run at a time. It is at least 1, so that a job waits for the first worker."""
-        places = max(1, sum(worker.places for worker in [*self._workers.values()]))
+        places = max(1, sum(worker.places for worker in self._fit(needs_gpu=False)))
         return min(places, self._most or places)
 
     def submit(
@@ -176,7 +196,8 @@ class Cluster:
         try:
             threads = await asyncio.wait_for(self._client.scheduler.ncores(), ANSWER_S)
         except Exception:
-            raise ClusterError("the scheduler does not answer", hint="start it, and run the command again") from None
+            hint = "start it and its workers, and run the command again; a sweep keeps its finished runs"
+            raise ClusterError("the scheduler does not answer", hint=hint) from None
         self._keep_only(threads)
         problems = await asyncio.gather(*(self._admit(it, threads[it]) for it in threads if it not in self._workers))
         return [*filter(None, problems)]
@@ -189,30 +210,54 @@ class Cluster:
             self._say_once(f"worker {address} does not answer the scheduler")
             return ""
         except Exception as error:
-            self._workers[address] = _Worker(address)
+            self._workers[address] = _Worker(address, address)
             return f"worker {address} has no fedbus, or another version ({error})"
+        known_as = about.get("name", address)
+        worker = self._workers[address] = _Worker(
+            address, address if known_as == address else f"{address} ({known_as})"
+        )
         for name, own in remote.software().items():
             theirs = about["software"].get(name, "missing" if name in _REQUIRED else own)
             difference = f"has {name} {theirs}, and this machine has {name} {own}"
             if theirs != own and name in _REQUIRED:
-                self._workers[address] = _Worker(address)
-                return f"worker {address} {difference}"
+                return f"worker {worker.name} {difference}"
             if theirs != own:
                 self._say_once(f"a worker {difference}, so the last digits of results can differ")
-        self._workers[address] = _Worker(address, 1 if about["has_gpu"] else threads, about["has_gpu"], {*about["has"]})
+        worker.places, worker.has_gpu, worker.has = (
+            1 if about["has_gpu"] else threads,
+            about["has_gpu"],
+            {*about["has"]},
+        )
         return ""
+
+    def _fit(self, needs_gpu: bool) -> list[_Worker]:
+        """Return the workers for a job. Those that lack something count only if there are no others."""
+        fit = [it for it in [*self._workers.values()] if it.places and it.has_gpu >= needs_gpu]
+        return [it for it in fit if it.address not in (self._lacking or ())] or fit
+
+    def _leave_to_others(self, worker: _Worker, error: FedbusError, needs_gpu: bool) -> bool:
+        """Leave out a worker whose error shows that it lacks something. Return whether others remain to try the job."""
+        if self._lacking is None or not (lack := _LACK.search(error.message)):
+            return False
+        self._lacking.add(worker.address)
+        if self._lacking.issuperset(it.address for it in self._fit(needs_gpu)):
+            self._lacking = None
+            return False
+        self._say_once(f"other workers take the work of {worker.name}, which reports {lack[0]}")
+        return True
 
     def _free_worker(self, needs_gpu: bool) -> _Worker | None:
         if self._failure:
             raise self._failure
-        if not (fit := [it for it in self._workers.values() if it.places and it.has_gpu >= needs_gpu]):
+        if not (fit := self._fit(needs_gpu)):
             self._say_once(f"waiting for a worker{' with a GPU' * needs_gpu} to join the cluster")
         if sum(len(it.jobs) for it in self._workers.values()) >= self.places:
             return None
         return min((it for it in fit if len(it.jobs) < it.places), key=lambda it: len(it.jobs), default=None)
 
     async def _repeat(self, job: bytes, parcels: Parcels, needs_gpu: bool, watch: Callable[[Any], object]) -> Any:
-        for left in reversed(range(TRIES)):
+        left = TRIES
+        while left:
             async with self._changed:
                 while (worker := self._free_worker(needs_gpu)) is None:
                     await self._changed.wait()
@@ -225,12 +270,15 @@ class Cluster:
             async with self._changed:
                 self._changed.notify_all()
             if isinstance(answer := "the worker was lost" if attempt.cancelled() else attempt.result(), bytes):
-                if isinstance(result := pickle.loads(answer), FedbusError):
-                    raise _with_worker(result, worker.address)
-                return result
+                if not isinstance(result := pickle.loads(answer), FedbusError):
+                    return result
+                if self._leave_to_others(worker, result, needs_gpu):
+                    continue
+                raise _with_worker(result, worker.name)
             worker.has.clear()
+            left -= 1
             if left and not self._failure:
-                self._say_once(f"{worker.address}: {answer}, so its work is repeated")
+                self._say_once(f"{worker.name}: {answer}, so its work is repeated")
         raise self._failure or WorkerFailedError(
             f"{TRIES} attempts failed, the last because {answer!s}",
             hint="read the log of the workers; if they lack memory, give them fewer threads",
@@ -257,6 +305,9 @@ class Cluster:
         except Exception as error:
             # If the worker has died, the next look removes it before it gets another job.
             await asyncio.sleep(2 * LOOK_S)
+            # If the scheduler is lost, either Dask connects again, or the next look fails and cancels this job.
+            async with self._changed:
+                await self._changed.wait_for(lambda: self._client.status == "running")
             return f"Dask reported {type(error).__name__} ({str(error)[:200]})"
         finally:
             del self._watchers[key]

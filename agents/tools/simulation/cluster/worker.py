@@ -57,12 +57,13 @@ def software() -> dict[str, str]:
 
 
 def describe(dask_worker: Any) -> dict[str, Any]:
-    """Return a worker's software, whether it has a GPU, and the digests of its files. Delete the old ones."""
+    """Return a worker's name and software, whether it has a GPU, and the digests of its files. Delete the old ones."""
     with contextlib.suppress(OSError):
         for folder in _store_of(dask_worker).iterdir():
             if folder.stat().st_mtime < time.time() - KEPT_S:
                 shutil.rmtree(folder)
-    return {"software": software(), "has_gpu": _has_gpu(dask_worker), "has": os.listdir(_store_of(dask_worker))}
+    has = os.listdir(_store_of(dask_worker))
+    return {"name": dask_worker.name, "software": software(), "has_gpu": _has_gpu(dask_worker), "has": has}
 
 
 def _has_gpu(worker: Any) -> bool:

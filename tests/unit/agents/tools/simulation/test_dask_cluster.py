@@ -163,6 +163,25 @@ def test_what_a_worker_lacks_is_named(cluster, tmp_path, monkeypatch, line, erro
     assert hint in raised.value.hint
 
 
+def test_other_workers_take_the_runs_of_one_that_lacks_a_package(empty, tmp_path, monkeypatch, caplog):
+    settings = loading(tmp_path)
+    (tmp_path / "loading.py").write_text("import only_some" + LOADING)
+    (tmp_path / "packages").mkdir()
+    (tmp_path / "packages/only_some.py").touch()
+    empty.add("bare")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "packages"))
+    empty.add("whole")
+    empty.wait_for("bare", "whole")
+    assert not fedbus.sweep(**settings, seeds=3, cluster=empty.address).problems
+    assert re.findall(r"take the work of \S+ \((\w+)\), which reports .* named '(\w+)'", caplog.text) == [
+        ("bare", "only_some")
+    ]
+    # Once all workers lack it, the job is not passed around without end.
+    monkeypatch.setenv("PYTHONPATH", str((tmp_path / "packages").rename(tmp_path / "mine")))
+    with pytest.raises(FedbusError, match="No module named 'only_some'"):
+        fedbus.simulate(**settings, cluster=empty.address)
+
+
 @pytest.mark.in_ci("SIGINT")
 @pytest.mark.parametrize("name", ["SIGINT", "SIGKILL"])
 def test_a_stopped_sweep_leaves_no_work_and_continues(cluster, tmp_path, name):
@@ -195,19 +214,21 @@ def test_a_gpu_has_one_place_and_other_software_is_named(empty, tmp_path, caplog
         until(lambda: "so it gets no work" in caplog.text)
         assert connected.places == 1
     with pytest.raises(
-        ClusterError, match=r"worker tcp://\S+ has onnxruntime 1\.0 .*this machine has onnxruntime 1\.\d\d"
+        ClusterError, match=r"worker tcp://\S+ \(old\) has onnxruntime 1\.0 .*this machine has onnxruntime 1\.\d\d"
     ):
         fedbus.simulate(cluster=empty.address)
 
 
-def test_a_lost_scheduler_ends_the_command(empty, caplog, monkeypatch):
+def test_a_lost_scheduler_ends_the_command(empty, tmp_path, caplog, monkeypatch):
     monkeypatch.setattr("fedbus.agents.tools.simulation.cluster.connection.CONNECT_S", 2.0)
     with ThreadPoolExecutor(1) as thread, contextlib.closing(empty):
-        sweep = thread.submit(fedbus.sweep, users=2, cluster=empty.address)
-        until(lambda: "waiting for a worker" in caplog.text)
+        empty.add("only")
+        sweep = thread.submit(fedbus.sweep, **loading(tmp_path), params={"gate": str(tmp_path)}, cluster=empty.address)
+        until(lambda: waiting(tmp_path))
         empty.kill("scheduler")
         with pytest.raises(ClusterError, match="the scheduler does not answer"):
             sweep.result(100)
+    assert "is repeated" not in caplog.text
 
 
 def test_a_wrong_address_is_explained(monkeypatch, tmp_path):
@@ -222,6 +243,9 @@ def test_a_wrong_address_is_explained(monkeypatch, tmp_path):
 
         assert "with tls://" in hint("tcp")
         assert "with tls://" in hint("http")
+        # A dashboard's port accepts the connection, and then says nothing.
+        unused.listen()
+        assert "that the scheduler prints" in hint("tcp")
         assert "let DASK_CONFIG name a file" in hint("tls")
         with dask.config.set({f"distributed.comm.tls.{key}": "absent.pem" for key in ("ca-file", "client.cert")}):
             assert "certificate in Dask's config is missing" in hint("tls")
