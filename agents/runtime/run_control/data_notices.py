@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from contextlib import suppress
 from functools import lru_cache
@@ -23,6 +24,7 @@ from fedbus.data.wording import count_of, listed
 
 _MANY_OWNERS = 1_000
 """With a user for each of more owners, a round takes minutes."""
+_FILE_NAME = re.compile(r"""["']([\w./-]{1,200}\.\w{1,12})["']""")
 
 
 class DataNotice(Notice):
@@ -36,6 +38,12 @@ def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
         text = b"\n".join(source.files.values()).decode(errors="replace")
         unread = [name for name in config.params if not re.search(rf"""["'.]{re.escape(name)}\b""", text)]
         lines += [f"{source.name} never names the param {name}, so it may have no effect." for name in unread]
+        names = sorted({*_FILE_NAME.findall(text)} - source.files.keys())
+        if files := [name for name in names if os.path.isfile(name) or os.path.isfile(source.folder / name)]:
+            lines.append(
+                f"{source.name} names {listed(files, 3)}. Workers of a cluster do not get such files, and a sweep "
+                "reuses its runs after they change. Pass settings as params, or choose a new --out."
+            )
         if config.kind != OWN_CODE and "evaluate" in source.functions:
             lines.append(f"{source.name} has no function initial, so it trains a model of fedbus.")
     return [*(DataNotice(line, True) for line in lines), *(_file_notices(config, sources) if sources.datasets else ())]

@@ -265,7 +265,7 @@ def _check_keys(content: Settings, table: str) -> None:
                 raise RunFileError(f"{name} belongs under sources", hint=f"write sources.{name}")
             names = [each.name for each in known.values()]
             suggestion = f"did you mean {near}? " if (near := _similar(name, table, names)) else ""
-            if content.get("code_digest"):
+            if content.get("code_digest") and near != "params":
                 suggestion = f"for the code, write params.{name}; {suggestion}"
             raise RunFileError(
                 f"a run has no setting {f'{table}.' if table else ''}{name}",

@@ -173,7 +173,11 @@ def simulate_and_write(
     print_notices(without_waiting(start_notices(file, copies.objects if copies else None, is_simulated=True)))
     if not options.predictions and (reason := reason_for_predictions(file.config)):
         errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
-    first = "waiting for the cluster" if options.cluster else "evaluating the base model, and training round 1"
+    first = (
+        "waiting for the first results of the cluster"
+        if options.cluster
+        else "evaluating the base model, and training round 1"
+    )
     with _progress(file.config.rounds, first) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
         simulated = simulate(run, file.config, file.sources, chosen, copies)

@@ -313,7 +313,7 @@ def _dotted_name(name: str) -> str:
         suggestion = f"did you mean {near[0]}? " if near else ""
         raise RunFileError(
             f"a run has no setting {name}",
-            hint=f"{suggestion}there are {', '.join(by_name)}; for own code, write params.{name}",
+            hint=f"{suggestion}for own code, write params.{name}; there are {', '.join(by_name)}",
         )
     return by_name.get(name) or by_other_name[name]
 

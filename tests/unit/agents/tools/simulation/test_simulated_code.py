@@ -140,6 +140,15 @@ def test_imports_from_the_folder_belong_to_the_code(tmp_path):
     assert with_imports(read_source(str(tmp_path / "a.py"))).files.keys() == {*files, "unused.py"}
 
 
+def test_a_file_that_the_code_names_is_noted(tmp_path, caplog):
+    settings = loading(tmp_path)
+    with (tmp_path / "loading.py").open("a") as code:
+        code.write('FILES = "config.json", "absent.json", "loading.py"')
+    (tmp_path / "config.json").touch()
+    fedbus.sweep(**settings, seeds=2)
+    assert re.findall(r"loading.py names (.*)\. Workers of a cluster", caplog.text) == ["config.json"]
+
+
 def test_params_keep_their_types_and_a_typo_is_noted(tmp_path, caplog):
     settings = loading(tmp_path)
     (tmp_path / "clinics/README.md").write_text("no user")
