@@ -21,9 +21,10 @@ from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.agents.tools.analysis.tables import TableName, results_table
 from fedbus.agents.tools.analysis.users import measure_users
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.custom_training import TrainUser
 from fedbus.agents.tools.simulation.devices import Fleet
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, run_to_end
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions
 from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
 from fedbus.agents.tools.sites.rehearsal import rehearse
 from fedbus.agents.tools.starting.request import RunRequest

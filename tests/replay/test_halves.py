@@ -18,7 +18,8 @@ from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.agents.tools.experiments.measures import BEST, RunMeasure
 from fedbus.agents.tools.experiments.scores import read_scores
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, run_to_end, simulate
+from fedbus.agents.tools.simulation.blocking import run_to_end
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
 from tests.small_data import sources
 

@@ -174,9 +174,7 @@ def simulate_and_write(
     if not options.predictions and (reason := reason_for_predictions(file.config)):
         errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
     first = (
-        "waiting for the first results of the cluster"
-        if options.cluster
-        else "evaluating the base model, and training round 1"
+        "waiting for the cluster's results" if options.cluster else "evaluating the base model, and training round 1"
     )
     with _progress(file.config.rounds, first) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)

@@ -25,14 +25,9 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL, RunDataset, UserShar
 from fedbus.agents.runtime.run_control.run_file import RunFileError, objects_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, with_digest
 from fedbus.agents.tools.simulation.arrivals import InOrder
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
-from fedbus.agents.tools.simulation.simulate import (
-    SimulatedBus,
-    SimulationOptions,
-    run_to_end,
-    simulate,
-    start_and_label,
-)
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate, start_and_label
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog

@@ -18,11 +18,12 @@ from fedbus.agents.tools.experiments.recordings import run_name
 from fedbus.agents.tools.experiments.runner import STOP_CHECK_S, Step, problem_of, record
 from fedbus.agents.tools.experiments.scores import users_file
 from fedbus.agents.tools.simulation.arrivals import InOrder
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.cluster.connection import Cluster
 from fedbus.agents.tools.simulation.cluster.parcels import ClusterError, Parcels, pickled
 from fedbus.agents.tools.simulation.devices_by_name import with_files
 from fedbus.agents.tools.simulation.processes import WorkerFailedError
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, run_to_end, start_and_label
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, start_and_label
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog

@@ -14,7 +14,8 @@ from fedbus.agents.tools.experiments.central import simulate_central
 from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
 from fedbus.agents.tools.experiments.recordings import run_name
 from fedbus.agents.tools.experiments.scores import write_users
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, run_to_end, simulate
+from fedbus.agents.tools.simulation.blocking import run_to_end
+from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 

@@ -41,7 +41,7 @@ from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.tables import results_table
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.experiments.measures import COSTS, RunMeasure
-from fedbus.agents.tools.simulation.simulate import run_to_end
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import write_atomically

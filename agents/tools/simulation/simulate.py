@@ -6,15 +6,12 @@ so a population can be much larger than a dataset.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Coroutine, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
@@ -31,6 +28,7 @@ from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_setup import publish_start, put_artifacts
 from fedbus.agents.runtime.run_control.run_sources import AnySources, RunSources, StoredSources, user_name
 from fedbus.agents.tools.simulation.arrivals import Arrivals, InOrder, ScoringCrew, VirtualTime
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.cluster.connection import connect
 from fedbus.agents.tools.simulation.cluster.crew import ClusterCrew
 from fedbus.agents.tools.simulation.cluster.parcels import Parcels
@@ -56,7 +54,6 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
 
-T = TypeVar("T")
 PHONES = "phones,dropout=0"
 """Devices of a run that needs virtual time, if none are given. They decide which updates count."""
 
@@ -308,16 +305,6 @@ async def start_and_label(
         if isinstance(event.event.data, RunFinished):
             raise SimulationRefusedError(event.event.data.reason)
     return started
-
-
-def run_to_end(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine to its end, also in a program that runs an event loop, such as a notebook."""
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return asyncio.run(work)
-    with ThreadPoolExecutor(1) as thread:
-        return thread.submit(asyncio.run, work).result()
 
 
 async def _start_population(

@@ -20,9 +20,10 @@ from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.simulation.arrivals import InOrder
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate, checked_update
 from fedbus.agents.tools.simulation.run import KeptModels, SimulatedRun
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError, run_to_end
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.agents.tools.sites.opening import open_learner

@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData
 from fedbus.agents.runtime.run_control.run_file import config_names, read_toml
 from fedbus.agents.runtime.run_control.site_lookup import with_invited
-from fedbus.agents.tools.simulation.simulate import run_to_end
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.data.preparing.options import Preparation

@@ -15,7 +15,7 @@ import pkgutil
 import re
 import warnings
 from collections.abc import Callable, Coroutine, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 from uuid import uuid4
@@ -23,6 +23,7 @@ from weakref import WeakValueDictionary
 
 import numpy as np
 
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.cluster import worker as remote
 from fedbus.agents.tools.simulation.cluster.parcels import ClusterError, Parcels
 from fedbus.agents.tools.simulation.processes import WorkerFailedError
@@ -69,8 +70,7 @@ def connect(cluster: Any, most: int | None) -> Iterator[Cluster]:
         if not isinstance(client := cluster, distributed.Client):
             try:
                 if isinstance(cluster, str):
-                    with ThreadPoolExecutor(1) as thread:
-                        thread.submit(asyncio.run, _greet(distributed, cluster)).result()
+                    run_to_end(_greet(distributed, cluster))
                 client = stack.enter_context(distributed.Client(cluster, timeout=CONNECT_S, set_as_default=False))
             except (OSError, ValueError, TypeError, RuntimeError) as error:
                 hint = f"{_connection_hint(str(cluster), error)}; see docs/guides/cluster.md"
@@ -212,10 +212,8 @@ class Cluster:
         except Exception as error:
             self._workers[address] = _Worker(address, address)
             return f"worker {address} has no fedbus, or another version ({error})"
-        known_as = about.get("name", address)
-        worker = self._workers[address] = _Worker(
-            address, address if known_as == address else f"{address} ({known_as})"
-        )
+        given = about.get("name", address)
+        worker = self._workers[address] = _Worker(address, address if given == address else f"{address} ({given})")
         for name, own in remote.software().items():
             theirs = about["software"].get(name, "missing" if name in _REQUIRED else own)
             difference = f"has {name} {theirs}, and this machine has {name} {own}"
@@ -223,20 +221,17 @@ class Cluster:
                 return f"worker {worker.name} {difference}"
             if theirs != own:
                 self._say_once(f"a worker {difference}, so the last digits of results can differ")
-        worker.places, worker.has_gpu, worker.has = (
-            1 if about["has_gpu"] else threads,
-            about["has_gpu"],
-            {*about["has"]},
-        )
+        worker.has_gpu, worker.has = about["has_gpu"], {*about["has"]}
+        worker.places = 1 if worker.has_gpu else threads
         return ""
 
     def _fit(self, needs_gpu: bool) -> list[_Worker]:
-        """Return the workers for a job. Those that lack something count only if there are no others."""
+        """Return the workers that can take a job. Skip those that lack a package or file, unless no other remains."""
         fit = [it for it in [*self._workers.values()] if it.places and it.has_gpu >= needs_gpu]
         return [it for it in fit if it.address not in (self._lacking or ())] or fit
 
     def _leave_to_others(self, worker: _Worker, error: FedbusError, needs_gpu: bool) -> bool:
-        """Leave out a worker whose error shows that it lacks something. Return whether others remain to try the job."""
+        """Exclude a worker that reports a missing package or file. Return whether another can retry the job."""
         if self._lacking is None or not (lack := _LACK.search(error.message)):
             return False
         self._lacking.add(worker.address)

@@ -243,7 +243,7 @@ def test_a_wrong_address_is_explained(monkeypatch, tmp_path):
 
         assert "with tls://" in hint("tcp")
         assert "with tls://" in hint("http")
-        # A dashboard's port accepts the connection, and then says nothing.
+        # Like Dask's dashboard, this socket accepts the connection and never answers the handshake.
         unused.listen()
         assert "that the scheduler prints" in hint("tcp")
         assert "let DASK_CONFIG name a file" in hint("tls")

@@ -18,8 +18,9 @@ from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_toml import as_toml
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.users import measure_users
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, run_to_end, simulate
+from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from tests.run_options import run_in_file
 from tests.small_data import sources
 from tests.verified import problems_of
