@@ -40,6 +40,12 @@ from fedbus.bus.schemas.subjects import EVENT_STREAM
 T = TypeVar("T")
 MAX_SILENCE_S = 5.0
 """Seconds without a reply after which another broker is tried. This one may be cut off from the cluster."""
+IN_TOUCH_S = 3.0
+"""Seconds within which a leader must have had a reply from a replica. An election starts after 4 or more."""
+FORMER_LEADER_S = 20.0
+"""Seconds after which nats-server makes a leader step down at the latest, if it is cut off from the other brokers."""
+_POLL_S = 0.25
+"""Seconds between two checks whether all replicas follow a stream's leader."""
 _FIRST_RETRY_S, _LAST_RETRY_S = 0.05, 1.0
 """Shortest and longest pause before a request is repeated, in seconds. It doubles after each attempt."""
 _DENIAL = re.compile(r'permissions violation for (publish|subscription) to "([^"]+)"', re.IGNORECASE)
@@ -52,6 +58,12 @@ def if_last_header(sequence: int) -> dict[str, str]:
     With 0, the subject must be unused. The dict is always new, because nats-py modifies it.
     """
     return {"Nats-Expected-Last-Subject-Sequence": str(sequence)}
+
+
+def _count_out_of_touch(cluster: dict[str, Any]) -> int:
+    """Return how many replicas have not replied to the leader of a stream within ``IN_TOUCH_S`` seconds."""
+    # ``active`` is the age of a replica's last message in nanoseconds, or 0 if it has sent none.
+    return sum(not 0 < replica.get("active", 0) < IN_TOUCH_S * 1e9 for replica in cluster.get("replicas", ()))
 
 
 class Wakeable(Protocol):
@@ -94,6 +106,8 @@ class BrokerConnection:
         self._up = asyncio.Event()
         self._final_error: BrokerUnavailableError | None = None
         self._stream_created: datetime | None = None
+        self._leaders: dict[str, tuple[object, float]] = {}
+        """For each stream, its leader and the time at which ``outlast_former_leader`` first saw it."""
         self._resuming: asyncio.Task[None] | None = None
         self._listeners: set[Wakeable] = {self.inboxes}
         self._connector = Connector(self.nc, self._locator.settings)
@@ -255,8 +269,12 @@ class BrokerConnection:
         return await self._found(lambda: self.js.get_last_msg(stream, subject))
 
     async def message_at(self, stream: str, sequence: int) -> RawStreamMsg | None:
-        """Return the message with this sequence from the stream's leader, or ``None``."""
-        return await self._found(lambda: self.js.get_msg(stream, sequence))
+        """Return the message with this sequence from the stream's leader, or ``None`` if it is lost or deleted."""
+        request = partial(self.js.get_msg, stream, sequence)
+        if (message := await self._found(request)) is not None:
+            return message
+        await self.outlast_former_leader(stream)
+        return await self._found(request)
 
     async def next_message(self, stream: str, subject: str, start: int) -> RawStreamMsg | None:
         """Return the first message on ``subject`` from sequence ``start`` on from the stream's leader, or ``None``."""
@@ -268,6 +286,20 @@ class BrokerConnection:
         except nats.js.errors.NotFoundError:
             return None
 
+    async def outlast_former_leader(self, stream: str) -> None:
+        """Wait until only the current leader of a stream can answer. Call this before you take a message for lost.
+
+        A leader that was cut off answers from its old data until it reconnects or steps down. So the wait
+        ends when all replicas follow the current leader, or when that has led for ``FORMER_LEADER_S`` seconds.
+        """
+        while _count_out_of_touch(cluster := (await self.describe_stream(stream, {})).get("cluster", {})):
+            leader, now = (cluster["leader"], cluster.get("leader_since")), time.monotonic()
+            if stream not in self._leaders or self._leaders[stream][0] != leader:
+                self._leaders[stream] = leader, now
+            if now - self._leaders[stream][1] > FORMER_LEADER_S:
+                return
+            await asyncio.sleep(_POLL_S)
+
     async def stream_info(self, stream: str, *, resuming: bool = False) -> StreamInfo:
         """Return the configuration and state of a stream. ``persist`` explains ``resuming``."""
         info: StreamInfo = StreamInfo.from_response(await self.describe_stream(stream, {}, resuming=resuming))
@@ -276,7 +308,8 @@ class BrokerConnection:
     async def describe_stream(self, stream: str, options: dict[str, Any], *, resuming: bool = False) -> dict[str, Any]:
         """Return the leader's full description of a stream. ``StreamInfo`` of nats-py 2.16 leaves out parts of it.
 
-        A replica that has no leader answers with its own state, which may be old. Such an answer counts as an outage.
+        A replica that has no leader answers with its own state, which may be old. So does a leader that is cut off from
+        the majority. Both answers count as an outage.
         """
 
         async def ask() -> dict[str, Any]:
@@ -285,7 +318,8 @@ class BrokerConnection:
             if "error" in answer:
                 raise nats.js.errors.APIError.from_error(answer["error"])
             cluster = answer.get("cluster", {})
-            if cluster.get("replicas") and not cluster.get("leader"):
+            replicas = len(cluster.get("replicas", ()))
+            if replicas and (not cluster.get("leader") or 2 * _count_out_of_touch(cluster) > replicas):
                 raise nats.js.errors.ServiceUnavailableError(description=f"the stream {stream} has no leader")
             return answer
 

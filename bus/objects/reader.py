@@ -8,7 +8,7 @@ import hashlib
 import mmap
 import os
 import tempfile
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import IO, TypeVar
 
@@ -141,10 +141,10 @@ class ObjectReader:
         check = hashlib.sha256() if start == 0 and stop == ref.size else None
         if start == stop:
             if check is not None and check.hexdigest() != ref.sha256:
-                with self._checking_claim(meta):
+                async with self._checking_claim(meta):
                     raise _corrupt_error(ref)
             return
-        with self._checking_claim(meta):
+        async with self._checking_claim(meta):
             async with contextlib.aclosing(self._chunks(meta, ref, start, hashed=check is not None)) as chunks:
                 async for offset, chunk in chunks:
                     last = offset + len(chunk) >= stop
@@ -194,7 +194,7 @@ class ObjectReader:
             ObjectTimeoutError: its chunks stopped arriving.
         """
         _, last = await self.bucket.find(name)
-        metas = await self.bucket.candidates(name) if last else []
+        metas = await self._candidates(name, last)
         by_claim = {meta.claim: meta for meta in reversed(metas)}
         for claim in [] if len(by_claim) == 1 else reversed(by_claim):
             ref = ref_of(by_claim[claim])
@@ -220,7 +220,7 @@ class ObjectReader:
                 file.write(chunk)
             waiting.clear()
 
-        with self._checking_claim(meta):
+        async with self._checking_claim(meta):
             if ref.size:
                 async with contextlib.aclosing(self._chunks(meta, ref, 0, hashed=True)) as chunks:
                     async for offset, chunk in chunks:
@@ -232,13 +232,17 @@ class ObjectReader:
                 raise _corrupt_error(ref)
         await asyncio.to_thread(file.flush)
 
-    @contextlib.contextmanager
-    def _checking_claim(self, meta: Meta) -> Iterator[None]:
+    @contextlib.asynccontextmanager
+    async def _checking_claim(self, meta: Meta) -> AsyncIterator[None]:
         """If reading fails, record that the claim does not hold: first for a replica, then for the leader."""
+        # Another call may make the claim suspect while this one still reads from a replica.
+        at_leader = meta.claim in self._suspect
         try:
             yield
         except (ObjectCorruptError, ObjectMissingError):
-            (self._refuted if meta.claim in self._suspect else self._suspect).add(meta.claim)
+            if not at_leader:
+                await self.bucket.outlast_former_leader()
+            (self._refuted if at_leader else self._suspect).add(meta.claim)
             raise
 
     def _failed_claims(self) -> int:
@@ -269,8 +273,16 @@ class ObjectReader:
         entry, last = await self.bucket.find(name)
         if entry is not None and may_be_true(entry.meta):
             return entry.meta
-        metas = await self.bucket.candidates(name) if last else []
+        metas = await self._candidates(name, last)
         return next(filter(may_be_true, metas), metas[0] if metas else None)
+
+    async def _candidates(self, name: str, last: int) -> list[Meta]:
+        """Return all valid metadata of an object, newest first. ``last`` is the sequence from ``Bucket.find``."""
+        metas = await self.bucket.candidates(name) if last else []
+        if not metas and await self.bucket.is_listed(name):
+            await self.bucket.outlast_former_leader()
+            metas = await self.bucket.candidates(name)
+        return metas
 
     async def _chunks(
         self, meta: Meta, ref: Ref, start: int, *, hashed: bool

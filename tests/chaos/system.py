@@ -42,6 +42,7 @@ class Outcome:
 
     Attributes:
         status: of the finished run, such as "completed".
+        reason: why the run ended, if it did not simply complete.
         model: SHA-256 of the final model.
         models: SHA-256 of each round's model.
         crashed: crash points at which a process was killed.
@@ -51,6 +52,7 @@ class Outcome:
     """
 
     status: str
+    reason: str
     model: str
     models: tuple[str, ...]
     crashed: frozenset[str]
@@ -184,6 +186,7 @@ async def run_to_the_end(chaos: Chaos, config: RunConfig, disturb: Disturbance |
     models = [event.model.sha256 for event in await events_so_far(chaos, ModelPublished)]
     return Outcome(
         status=finished.status,
+        reason=finished.reason,
         model=finished.final_model.sha256 if finished.final_model else "",
         models=tuple(models),
         crashed=frozenset(),

@@ -73,7 +73,7 @@ async def run_through(folder: Path, storm: Storm) -> Outcome:
 
 
 def check(outcome: Outcome, reference: Outcome) -> None:
-    assert outcome.status == "completed"
+    assert outcome.status == "completed", outcome.reason
     assert outcome.models == reference.models
     assert outcome.verdict.problems == []
     assert outcome.restarts == {}
