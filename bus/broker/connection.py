@@ -289,8 +289,8 @@ class BrokerConnection:
     async def outlast_former_leader(self, stream: str) -> None:
         """Wait until only the current leader of a stream can answer. Call this before you take a message for lost.
 
-        A leader that was cut off answers from its old data until it reconnects or steps down. So the wait
-        ends when all replicas follow the current leader, or when that has led for ``FORMER_LEADER_S`` seconds.
+        A leader that was cut off answers from its old data until it reconnects or steps down. So the wait ends when
+        all replicas follow the current leader, or when that has led for ``FORMER_LEADER_S`` seconds.
         """
         while _count_out_of_touch(cluster := (await self.describe_stream(stream, {})).get("cluster", {})):
             leader, now = (cluster["leader"], cluster.get("leader_since")), time.monotonic()

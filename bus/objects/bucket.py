@@ -129,13 +129,13 @@ class Bucket:
         """
         return [entry.meta for entry in reversed(await self._entries(meta_subject(name)))]
 
-    async def is_listed(self, name: str) -> bool:
-        """Return whether the stream has metadata of an object. Unlike ``find``, ignore a former leader."""
-        return bool((await stream_state(self.connection, OBJECT_STREAM, meta_subject(name))).subjects)
-
-    async def outlast_former_leader(self) -> None:
-        """Wait until no broker can answer as the leader that it no longer is."""
-        await self.connection.outlast_former_leader(OBJECT_STREAM)
+    async def confirmed_candidates(self, name: str, last: int) -> list[Meta]:
+        """Return ``candidates``, but do not believe a former leader that has none. ``last`` comes from ``find``."""
+        metas = await self.candidates(name) if last else []
+        if not metas and (await stream_state(self.connection, OBJECT_STREAM, meta_subject(name))).subjects:
+            await self.connection.outlast_former_leader(OBJECT_STREAM)
+            metas = await self.candidates(name)
+        return metas
 
     async def entries(self) -> list[ObjectEntry]:
         """Return every object, least recently put first.

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import IO, TypeVar
 
-from fedbus.bus.broker.topology import BUCKET
+from fedbus.bus.broker.topology import BUCKET, OBJECT_STREAM
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta
@@ -194,7 +194,7 @@ class ObjectReader:
             ObjectTimeoutError: its chunks stopped arriving.
         """
         _, last = await self.bucket.find(name)
-        metas = await self._candidates(name, last)
+        metas = await self.bucket.confirmed_candidates(name, last)
         by_claim = {meta.claim: meta for meta in reversed(metas)}
         for claim in [] if len(by_claim) == 1 else reversed(by_claim):
             ref = ref_of(by_claim[claim])
@@ -241,7 +241,7 @@ class ObjectReader:
             yield
         except (ObjectCorruptError, ObjectMissingError):
             if not at_leader:
-                await self.bucket.outlast_former_leader()
+                await self.bucket.connection.outlast_former_leader(OBJECT_STREAM)
             (self._refuted if at_leader else self._suspect).add(meta.claim)
             raise
 
@@ -273,16 +273,8 @@ class ObjectReader:
         entry, last = await self.bucket.find(name)
         if entry is not None and may_be_true(entry.meta):
             return entry.meta
-        metas = await self._candidates(name, last)
+        metas = await self.bucket.confirmed_candidates(name, last)
         return next(filter(may_be_true, metas), metas[0] if metas else None)
-
-    async def _candidates(self, name: str, last: int) -> list[Meta]:
-        """Return all valid metadata of an object, newest first. ``last`` is the sequence from ``Bucket.find``."""
-        metas = await self.bucket.candidates(name) if last else []
-        if not metas and await self.bucket.is_listed(name):
-            await self.bucket.outlast_former_leader()
-            metas = await self.bucket.candidates(name)
-        return metas
 
     async def _chunks(
         self, meta: Meta, ref: Ref, start: int, *, hashed: bool

@@ -25,6 +25,7 @@ from tests.conftest import wait_for
 
 EVENT_COUNT = 60
 DATA = b"fedbus" * 300_000
+READERS = 16
 WITHIN_S = 25.0
 
 
@@ -87,7 +88,8 @@ async def test_what_one_replica_has_lost_of_an_object_is_read_from_the_leader(tm
 
             await wait_for(another_leads, within_s=30)
             async with asyncio.timeout(WITHIN_S):
-                assert await bus.objects.get(ref) == DATA
+                # Reads that fail on a replica together do not count as a failure on the leader.
+                assert await asyncio.gather(*(bus.objects.get(ref) for _ in range(READERS))) == [DATA] * READERS
                 start, end = len(DATA) // 2, len(DATA) - 7
                 async with contextlib.aclosing(bus.objects.stream(ref, start=start, end=end)) as chunks:
                     assert b"".join([chunk async for chunk in chunks]) == DATA[start:end]
