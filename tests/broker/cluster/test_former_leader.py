@@ -10,7 +10,7 @@ import nats.errors
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.bus.broker import permissions
+from fedbus.bus.broker import connection, permissions
 from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectMissingError
@@ -88,3 +88,25 @@ async def test_what_a_former_leader_lacks_is_waited_for(tmp_path: Path, monkeypa
             while not waiting.done():
                 await read_all(near)
             await waiting
+
+
+@pytest.mark.chaos
+@pytest.mark.timeout(120)
+async def test_a_loss_is_reported_although_a_broker_stays_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with torn_cluster(tmp_path) as torn:
+        async with Bus.connect(torn.cluster.settings_for(), name="test", wait_s=20) as bus:
+            leader = await leader_of(bus, EVENT_STREAM)
+        async with torn.connected(leader) as bus:
+            absent = (await bus.publish(RoundStarted(run="away", round=1))).sequence + 1
+            torn.cut_off(next(name for name in torn.brokers if name != leader))
+
+            async def is_out_of_touch() -> bool:
+                described = await bus.connection.describe_stream(EVENT_STREAM, {})
+                return connection._count_out_of_touch(described["cluster"]) == 1
+
+            await wait_for(is_out_of_touch, within_s=60)
+            lookup = asyncio.create_task(bus.connection.message_at(EVENT_STREAM, absent))
+            done, _ = await asyncio.wait([lookup], timeout=PENDING_S)
+            assert not done
+            monkeypatch.setattr(connection, "FORMER_LEADER_S", 0.0)
+            assert await lookup is None
