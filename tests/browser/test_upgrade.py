@@ -22,7 +22,7 @@ from tests.browser.system import System, whole_system
 from tests.browser.tabs import state, tab
 from tests.builders import config
 from tests.small_data import sources
-from tests.upgrade.releases import COMMITS, unpack
+from tests.upgrade.releases import WITH_STORED_DATA, unpack
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
@@ -163,7 +163,7 @@ async def test_models_that_the_released_package_saved_predict_the_same(
 ) -> None:
     from tests.browser.local_models import static_server
 
-    unpack(COMMITS[-1], tmp_path, "artifacts", "browser_client", "LICENSE")
+    unpack(WITH_STORED_DATA, tmp_path, "artifacts", "browser_client", "LICENSE")
     earlier = tmp_path / "browser_client"
     (earlier / "node_modules").symlink_to(CLIENT / "node_modules")
     subprocess.run(["node_modules/.bin/vite", "build"], cwd=earlier, capture_output=True, check=True)  # noqa: ASYNC221

@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
-import compileall
 import os
 import shutil
 import subprocess
 import sys
 import venv
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.conftest import BuiltOnce
+
 ROOT = Path(__file__).parents[2]
-COMMITS = ("6a2ee15", "819cc67", "65950f01", "c6f98618")
+COMMITS = ("6a2ee15", "819cc67", "65950f01", "c6f98618", "09d6d0dc")
 WITHOUT_WHEEL = "6a2ee15"
 """The wheel of this commit lacks the data files, so users installed it from a checkout, as its `make demo` did."""
+WITH_STORED_DATA = "c6f98618"
+"""From this commit on, users also have datasets, artifacts, label files, helpers and saved models that must open."""
 FOLDERS = {"agents", "artifacts", "bus", "data", "fedbus"}
 FILES = {"pyproject.toml", "setup.py", "constraints.txt", "README.md", "LICENSE"}
 
@@ -31,7 +35,8 @@ class Version:
 
     @property
     def environment(self) -> dict[str, str]:
-        return {"PYTHONPATH": str(self.source or "")}
+        # The first process compiles the modules that it imports, and the later ones use its results.
+        return {"PYTHONPATH": str(self.source or ""), "PYTHONDONTWRITEBYTECODE": ""}
 
     @property
     def program(self) -> tuple[str, ...]:
@@ -81,11 +86,15 @@ def source_of(commit: str, folder: Path) -> Path:
     page = folder / "browser_client" / "dist" / "index.html"
     page.parent.mkdir(parents=True)
     page.write_text("<!doctype html><title>an earlier page</title>")
-    # Most users have no torch. onnxruntime's training build would import it in each process, which takes seconds.
-    (folder / "torch.py").write_text("raise ModuleNotFoundError('No module named torch', name='torch')\n")
-    # Compile the modules once instead of in each of a dozen processes.
-    compileall.compile_dir(folder, quiet=1)
+    if commit in COMMITS[: COMMITS.index(WITH_STORED_DATA)]:
+        # Most users have no torch. These commits would import it in each process, which takes seconds.
+        (folder / "torch.py").write_text("raise ModuleNotFoundError('No module named torch', name='torch')\n")
     return folder
+
+
+def released(commit: str, built_once: BuiltOnce) -> Version:
+    """Return the commit, with today's packages. All tests share its folder, and must not change it."""
+    return Version(TODAY.python, built_once(f"release-{commit}", partial(source_of, commit)))
 
 
 def installed(commit: str, folder: Path) -> Version:

@@ -11,14 +11,10 @@ from tests.commands.conftest import Running, Shell
 from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.commands.test_streams import login, start_broker
-from tests.conftest import wait_for
-from tests.upgrade.releases import COMMITS, TODAY, Version, case, source_of
+from tests.conftest import BuiltOnce, wait_for
+from tests.upgrade.releases import COMMITS, Version, case, released
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(600)]
-
-
-def released(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Version:
-    return Version(TODAY.python, source_of(commit, tmp_path_factory.mktemp(commit)))
 
 
 async def start(shell: Shell, version: Version, line: str, **environment: str) -> Running:
@@ -32,9 +28,9 @@ async def run(shell: Shell, version: Version, line: str, **environment: str) -> 
 
 @pytest.mark.parametrize("commit", [*map(case, COMMITS[1:])])
 async def test_agents_continue_a_run_after_the_streams_are_updated(
-    commit: str, shell: Shell, tmp_path_factory: pytest.TempPathFactory
+    commit: str, shell: Shell, built_once: BuiltOnce
 ) -> None:
-    old = released(commit, tmp_path_factory)
+    old = released(commit, built_once)
     await run(shell, old, "nats-config -o .")
     broker = {"NATS_URL": await start_broker(shell)}
     line = "run start --name open --users 2 --images 2 --rounds 1 --go"
@@ -53,10 +49,8 @@ async def test_agents_continue_a_run_after_the_streams_are_updated(
 
 
 @pytest.mark.full
-async def test_one_command_removes_the_dead_letters_of_an_older_site(
-    shell: Shell, tmp_path_factory: pytest.TempPathFactory
-) -> None:
-    old = released("819cc67", tmp_path_factory)
+async def test_one_command_removes_the_dead_letters_of_an_older_site(shell: Shell, built_once: BuiltOnce) -> None:
+    old = released("819cc67", built_once)
     (port,) = free_ports(1)
     line = f"up --nats-port 0 --port 0 --sites {port} --clients native:1"
     hub = await start(shell, old, line)

@@ -13,8 +13,8 @@ from fedbus.data.dataset import load_dataset
 from tests.commands.conftest import Shell
 from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
-from tests.conftest import wait_for
-from tests.upgrade.releases import COMMITS, TODAY, Version, source_of
+from tests.conftest import BuiltOnce, wait_for
+from tests.upgrade.releases import WITH_STORED_DATA, Version, released
 from tests.upgrade.test_own_server import run, start
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(600)]
@@ -30,11 +30,8 @@ def model():
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Version:
-    source = source_of(COMMITS[-1], tmp_path_factory.mktemp("released"))
-    # Building artifacts needs the real torch.
-    (source / "torch.py").unlink()
-    return Version(TODAY.python, source)
+def old(built_once: BuiltOnce) -> Version:
+    return released(WITH_STORED_DATA, built_once)
 
 
 async def test_a_table_and_its_model_train_and_their_recording_replays(shell: Shell, old: Version) -> None:
