@@ -1,0 +1,74 @@
+"""Describe a run for the operator of a site: what its model predicts, from which columns, and with which settings."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.setting_list import file_names, flat
+from fedbus.agents.tools.sites.learner import SiteRun
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column
+from fedbus.data.wording import count_of, one_line, quoted, some_of
+
+SHOWN_NAMES = 20
+"""Most classes of a label, or categories of a column, that the log names. It counts the others."""
+SHOWN_DIGEST = 12
+"""Characters of a digest, as in all other messages."""
+_DESCRIBED_ELSEWHERE = frozenset({"code_digest", "images_per_user", "kind", "labelling", "users"})
+"""Settings that the line about the model covers, or that have no effect at sites."""
+
+
+def describe_study(run: SiteRun) -> list[str]:
+    """Return a line each for the label, the columns, the model and the settings. No text of the run can add a line."""
+    lines = [*_data_lines(run.dataset), _model_line(run), _settings_line(run.started.config)]
+    return [one_line(line) for line in lines]
+
+
+def _data_lines(dataset: RunDataset) -> Iterator[str]:
+    table, examples = dataset.table, dataset.examples
+    if table is not None:
+        values = _names(table.label.classes) if isinstance(table.label, ClassLabel) else "a quantity"
+        yield f"label: {quoted(table.label.name)} ({values})"
+        yield f"columns: {', '.join(_column_text(column) for column in table.columns)}"
+    elif examples is None:
+        yield "label and columns: the site's own code chooses them"
+    elif examples.kind == "images":
+        yield f"label: the class of each photo ({_names(examples.classes)})"
+        yield "columns: none; the model reads the photos"
+    elif examples.kind == "texts":
+        yield f"label: {quoted(examples.label)} ({_names(examples.classes)})"
+        yield f"columns: {quoted(examples.text)} (text)"
+    else:
+        yield "label: the next token of each text"
+        yield f"columns: {quoted(examples.text)} (text), if the texts are in a table"
+
+
+def _column_text(column: Column) -> str:
+    values = _names(column.categories) if isinstance(column, CategoryColumn) else column.type
+    return f"{quoted(column.name)} ({values})"
+
+
+def _names(names: tuple[str, ...]) -> str:
+    return some_of([quoted(name) for name in names], SHOWN_NAMES)
+
+
+def _model_line(run: SiteRun) -> str:
+    started = run.started
+    size = count_of(run.manifest.trainable_count, "trained parameter")
+    model = f"{quoted(run.manifest.name)} with {size} (digest {started.artifacts.sha256[:SHOWN_DIGEST]})"
+    if code_digest := started.config.code_digest:
+        return f"model: {model}, trained by the site's own code (digest {code_digest[:SHOWN_DIGEST]})"
+    return f"model: {model}, trained by a graph from the coordinator"
+
+
+def _settings_line(config: RunConfig) -> str:
+    """Return the settings with the names of run files, without those that are switched off."""
+    content = config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE))
+    settings = dict(flat(file_names(content)))
+    if not config.code_digest:
+        # The task type decides the batch size if the settings leave it open.
+        settings["training.batch_size"] = config.steps.batch_size
+    shown = {name: value for name, value in settings.items() if value is not None}
+    return "settings: " + ", ".join(f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in shown.items())
