@@ -9,6 +9,7 @@ import pytest
 import pytest_asyncio
 
 from tests.chaos.system import Outcome, complete, small
+from tests.commands.conftest import warm_launcher as warm_launcher
 from tests.conftest import SURVIVED
 
 RUNS = 20

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import contextlib
 import os
 import signal
 import socket
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 import pytest
 
+from fedbus.agents.tools.system import local_system
 from tests.commands.forked import CommandForks, ForkedProcess
+from tests.commands.program import COMMAND
 from tests.conftest import wait_for
 
 ROOT = Path(__file__).parents[2]
@@ -83,6 +87,10 @@ class Shell:
 
     async def start(self, *words: str, **environment: str) -> Running:
         """Starts ``fedbus WORDS``."""
+        return await self.start_module(COMMAND, *words, **environment)
+
+    async def start_module(self, *words: str, **environment: str) -> Running:
+        """Start ``python -m WORDS``."""
         log = self._next_log()
         process = self._forks.start(self.folder, words, {**self.environment, **environment}, log)
         self._running.append(Running(process, log))
@@ -126,13 +134,23 @@ class Shell:
             await one.process.wait()
 
 
-@pytest.fixture(scope="session")
-def command_forks() -> Iterator[CommandForks]:
+@cache
+def shared_forks() -> CommandForks:
+    """Return this process's fork server. pytest would repeat a session's fixture for each module that imports it."""
     forks = CommandForks(command_environment())
-    try:
-        yield forks
-    finally:
-        forks.close()
+    atexit.register(forks.close)
+    return forks
+
+
+@pytest.fixture(scope="session")
+def command_forks() -> CommandForks:
+    return shared_forks()
+
+
+@pytest.fixture(autouse=True)
+def warm_launcher(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a fedbus that runs in the test's process start its agents without importing them again."""
+    monkeypatch.setattr(local_system, "launcher", lambda: shared_forks().launcher())
 
 
 @pytest.fixture

@@ -5,76 +5,107 @@ They are started by fedbus's own fork server, as agents are. It runs ``tests.com
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import os
+import socket
 import subprocess
 import sys
-from collections.abc import Mapping
+import tempfile
+from collections.abc import AsyncIterator, Mapping, Sequence
+from concurrent.futures import Future
 from pathlib import Path
 from queue import Queue
-from threading import Thread
+from threading import Lock, Thread
 
 from fedbus.agents.tools.system.fork_server import LaunchRequest
-from tests.conftest import wait_for
+from fedbus.agents.tools.system.processes import Launcher
+from tests.commands.launcher import launcher_on
+
+ROOT = Path(__file__).parents[2]
+START_S = 200
+"""Seconds until the server must answer. Before its first answer it imports its modules, which may include torch."""
 
 
 class ForkedProcess:
     """A forked process, with the part of ``asyncio.subprocess.Process`` that the tests use."""
 
-    def __init__(self, pid: int, exit_codes: Mapping[int, int]) -> None:
+    def __init__(self, pid: int) -> None:
         self.pid = pid
-        self._exit_codes = exit_codes
+        self.exit: Future[int] = Future()
+        # A running future cannot be cancelled, so it outlasts a `wait` that times out.
+        self.exit.set_running_or_notify_cancel()
 
     @property
     def returncode(self) -> int | None:
-        return self._exit_codes.get(self.pid)
+        return self.exit.result() if self.exit.done() else None
 
     def send_signal(self, number: int) -> None:
         if self.returncode is None:
             os.kill(self.pid, number)
 
     async def wait(self) -> int:
-        await wait_for(lambda: self.returncode is not None, within_s=120)
-        return self._exit_codes[self.pid]
+        return await asyncio.wrap_future(self.exit)
 
 
 class CommandForks:
-    """A running fork server. A thread reads its answers, because each test has its own event loop."""
+    """A running fork server. A thread reads its answers, because each test has its own event loop.
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    Args:
+        environment: the variables with which the server imports its modules.
+        modules: further modules to import, such as torch.
+    """
+
+    def __init__(self, environment: Mapping[str, str], modules: Sequence[str] = ()) -> None:
         self._server = subprocess.Popen(
-            [sys.executable, "-m", "fedbus.agents.tools.system.fork_server"],
+            [sys.executable, "-P", "-m", "tests.commands.fork_server", *modules],
+            cwd=ROOT,
             env=environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
-        self._pids: Queue[int] = Queue()
-        self._exit_codes: dict[int, int] = {}
+        self._started: Queue[ForkedProcess] = Queue()
+        self._one_request = Lock()
         self._reader = Thread(target=self._read, daemon=True)
         self._reader.start()
 
-    def start(self, folder: Path, words: tuple[str, ...], environment: dict[str, str], log: Path) -> ForkedProcess:
-        """Start ``fedbus WORDS`` in a folder."""
+    def start(self, folder: Path, words: Sequence[str], environment: dict[str, str], log: Path) -> ForkedProcess:
+        """Start ``python -m WORDS`` in a folder."""
         assert self._server.stdin is not None
         request = LaunchRequest("tests.commands.program", [str(folder), *words], environment, str(log))
-        self._server.stdin.write(request.to_line())
-        self._server.stdin.flush()
-        pid = self._pids.get(timeout=60)
-        return ForkedProcess(pid, self._exit_codes)
+        with self._one_request:
+            self._server.stdin.write(request.to_line())
+            self._server.stdin.flush()
+            return self._started.get(timeout=START_S)
+
+    @contextlib.asynccontextmanager
+    async def launcher(self) -> AsyncIterator[Launcher]:
+        """Yield a launcher for a fedbus that runs in this process, with a fork server of its own."""
+        with tempfile.TemporaryDirectory(dir="/tmp") as folder, socket.socket(socket.AF_UNIX) as listener:
+            path = f"{folder}/socket"
+            listener.bind(path)
+            listener.listen()
+            listener.settimeout(START_S)
+            words = ("tests.commands.launcher", path)
+            await asyncio.to_thread(self.start, Path.cwd(), words, dict(os.environ), Path(os.devnull))
+            connection, _ = await asyncio.to_thread(listener.accept)
+        async with launcher_on(connection) as launcher:
+            yield launcher
 
     def close(self) -> None:
         assert self._server.stdin is not None
         self._server.stdin.close()
-        self._server.wait(30)
-        self._reader.join(30)
+        self._server.wait(START_S)
+        self._reader.join(START_S)
 
     def _read(self) -> None:
         assert self._server.stdout is not None
+        running: dict[int, ForkedProcess] = {}
         with self._server.stdout as answers:
             for line in answers:
                 pid, *code = map(int, line.split())
                 if code:
-                    self._exit_codes[pid] = code[0]
+                    running.pop(pid).exit.set_result(code[0])
                 else:
-                    # The system may use the number of an ended process again.
-                    self._exit_codes.pop(pid, None)
-                    self._pids.put(pid)
+                    running[pid] = ForkedProcess(pid)
+                    self._started.put(running[pid])

@@ -1,14 +1,22 @@
-"""Run ``fedbus WORDS`` in a folder: ``python -m tests.commands.program FOLDER WORDS``.
+"""Run a module in a folder, as ``python -m`` does: ``python -m tests.commands.program FOLDER MODULE [ARGUMENT …]``.
 
-This module imports nothing of the tests, because they change environment variables.
+This module imports nothing of the tests that changes environment variables.
 """
 
 import os
+import runpy
 import sys
 
-if __name__ == "__main__":
-    os.chdir(sys.argv[1])
-    sys.argv[:2] = ["fedbus"]
-    from fedbus.agents.tools.cli.main import main
+COMMAND = "fedbus.agents.tools.cli"
+WITH_AGENTS = (["up"], ["demo"])
+"""First arguments of the commands that start all agents."""
 
-    main()
+if __name__ == "__main__":
+    folder, module, *arguments = sys.argv[1:]
+    os.chdir(folder)
+    if module == COMMAND and arguments[:1] in WITH_AGENTS:
+        from tests.commands.launcher import fork_the_next_server
+
+        fork_the_next_server()
+    sys.argv = [module, *arguments]
+    runpy.run_module(module, run_name="__main__", alter_sys=True)

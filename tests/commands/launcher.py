@@ -1,0 +1,75 @@
+"""Give a running fedbus a fork server that is itself a fork, so that it need not import the agents again.
+
+Such a server talks through a socket instead of two pipes, and ends when the socket is closed.
+``python -m tests.commands.launcher PATH`` runs one that connects to this path.
+
+This module imports nothing of the tests, because they change environment variables.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import sys
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+
+from fedbus.agents.tools.system import fork_server, local_system, processes
+from fedbus.bus.process.children import die_with_parent
+from fedbus.bus.process.tasks import background
+
+
+@dataclass
+class ConnectedServer:
+    """The part of ``asyncio.subprocess.Process`` that fedbus's client of a fork server uses."""
+
+    stdout: asyncio.StreamReader
+    stdin: asyncio.StreamWriter
+
+    @property
+    def returncode(self) -> int | None:
+        return 0 if self.stdout.at_eof() else None
+
+    async def wait(self) -> None:
+        """Return at once. The client only waits after the server has closed the socket."""
+
+
+@contextlib.asynccontextmanager
+async def launcher_on(connection: socket.socket) -> AsyncIterator[processes.Launcher]:
+    """Yield a launcher that uses the fork server at the other end of the connection."""
+    server = ConnectedServer(*await asyncio.open_unix_connection(sock=connection))
+    client = processes._ForkServer(server)
+    with contextlib.closing(server.stdin):
+        async with background(client.listen()):
+            yield processes.Launcher(client)
+
+
+def serve(connection: socket.socket) -> None:
+    """Be the fork server for the other end of the connection, until that is closed."""
+    os.dup2(connection.fileno(), sys.stdin.fileno())
+    os.dup2(connection.fileno(), sys.stdout.fileno())
+    connection.close()
+    # The other end resets the connection if it closes with an answer unread.
+    with contextlib.suppress(ConnectionError):
+        fork_server.main()
+
+
+def fork_the_next_server() -> None:
+    """Fork the server for the one fedbus that this process will run. Call it before any thread or event loop starts."""
+    ours, theirs = socket.socketpair()
+    if os.fork() == 0:
+        ours.close()
+        os.setsid()
+        die_with_parent()
+        serve(theirs)
+        os._exit(0)
+    theirs.close()
+    local_system.launcher = lambda: launcher_on(ours)
+
+
+if __name__ == "__main__":
+    to_test = socket.socket(socket.AF_UNIX)
+    to_test.connect(sys.argv[1])
+    serve(to_test)
