@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
@@ -40,6 +41,8 @@ from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
+
+log = logging.getLogger(__name__)
 
 
 class DisconnectedError(FedbusError):
@@ -119,7 +122,10 @@ class Fedbus:
                 if not isinstance(chosen, Mapping):
                     raise TypeError("start() takes from_run with single settings, not with a whole config")
                 before = await find_run(self._bus, from_run.name if isinstance(from_run, Run) else from_run)
-                file = (await successor_of(self._bus, before, from_round, chosen)).file
+                successor = await successor_of(self._bus, before, from_round, chosen)
+                for note in successor.notes:
+                    log.warning("%s: %s", run, note)
+                file = successor.file
             elif from_round is not None:
                 raise TypeError("start() takes from_round only with from_run")
             else:

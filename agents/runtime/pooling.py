@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from fedbus.agents.core.learning.score_sums import PooledSums
 from fedbus.agents.core.learning.scores import MAX_RANGES, details_of, evaluation_of
 from fedbus.agents.core.learning.task_types import traits_of
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, UserEvaluated
 from fedbus.agents.core.schemas.real_users import PROBLEMS, UserSums
 from fedbus.agents.core.schemas.results import Score
@@ -57,20 +58,33 @@ def evaluation_of_means(
     started: RunStarted, number: int, model: str, base: PooledSums, updated: PooledSums, users: tuple[str, ...] = ()
 ) -> ModelEvaluated:
     """Return the evaluation of a round from the means that own code has reported, at these sites or in a simulation."""
-    config, score = started.config, updated.score()
-    # The code of a language model reports no accuracy. A target has to keep its measure.
-    uses_loss = config.criterion.value(score) is None and score.loss is not None and config.stop_at is None
+    base_score, score = base.score(), updated.score()
     return ModelEvaluated(
         run=started.run,
         round=number,
         model=model,
         images=updated.examples,
-        base=base.score(),
+        base=base_score,
         updated=score,
-        best_by="loss" if uses_loss else config.best_by,
+        best_by=str(_criterion_for(started.config, base_score, score)),
         users=users,
         by_code=not users,
     )
+
+
+def _criterion_for(config: RunConfig, base: Score, score: Score) -> Criterion:
+    """Return the run's criterion, or the closest one that its own code reports."""
+    criterion = config.criterion
+    if criterion.direction or criterion.class_name:
+        return criterion
+    # An accuracy in percent does not fit the field of the accuracy, so it is among the named means.
+    if criterion.is_at_most_one and (criterion.measure in base.metrics or criterion.measure in score.metrics):
+        return Criterion(criterion.measure, direction="max")
+    # The code of a language model reports no accuracy. A target has to keep its measure.
+    by_loss = Criterion("loss")
+    if criterion.value(score) is None and by_loss.value(score) is not None and config.stop_at is None:
+        return by_loss
+    return criterion
 
 
 def scored_classes(kind: str, classes: Sequence[str]) -> int:

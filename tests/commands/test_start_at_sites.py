@@ -62,8 +62,11 @@ async def test_all_ways_to_start_give_the_results_of_the_rehearsal(shell, monkey
         ("fork plain --at 1", 1, "run start --from plain"),
     ):
         assert reason in await shell.run(*command.split(), code=code)
-    await federation.start("rest", "--from", "plain", "--sites", "oslo,lyon", "--quorum", "2")
-    started, *_, finished = await federation.until("rest")
+    said = await federation.start("rest", "--from", "plain", "--sites", "oslo,lyon", "--quorum", "2")
+    assert "Only the model continues" in said
+    assert "no model alone" in said
+    started, *rest, finished = await federation.until("rest")
+    assert {event.alone for event in only(UserEvaluated, rest)} == {None}
     assert (started.config.sites, started.config.quorum.fraction) == (("lyon", "oslo"), 1)
     assert (started.base_model, finished.status) == (expected[0][-1], "completed")
 

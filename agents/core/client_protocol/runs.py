@@ -112,7 +112,7 @@ def _listed(
     best: dict[str, Any] = best_json(run.best)
     criterion, score = run.best.criterion if run.best else Criterion(), run.score
     further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None
-    if score and score.accuracy is None and score.loss is not None:
+    if score and score.accuracy is None and score.declared("loss") is not None:
         further = further or Criterion("loss")
     line = RunLine(
         run=name,

@@ -6,15 +6,16 @@ Pooled scores equal those on the joined examples. Only the AUC is approximate, b
 from __future__ import annotations
 
 import math
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import partial
+from itertools import chain
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.histograms import PooledHistograms, histogram
 from fedbus.agents.core.learning.scores import (
     MAX_DENSE_CLASSES,
     Fit,
@@ -26,13 +27,11 @@ from fedbus.agents.core.learning.scores import (
 )
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
-from fedbus.agents.core.schemas.real_users import BINS, ScoreSums, UserSums
+from fedbus.agents.core.schemas.real_users import Bin, BinPart, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Halves, Score
 
 LABEL, SQUARED_LABEL = "label", "squared_label"
 """Names of the means of a standardised quantity and of its square, from which R² follows."""
-_EDGES = np.sinh(np.linspace(-8, 8, BINS - 1)) / 8
-"""Limits of the bins, in log-odds above those of a guess. They are narrow near 0, where an untrained model is."""
 
 
 def cells_of(true: Indices, predicted: Indices) -> tuple[tuple[int, int, int], ...]:
@@ -43,25 +42,28 @@ def cells_of(true: Indices, predicted: Indices) -> tuple[tuple[int, int, int], .
 
 def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
     """Return the sums of logits [n, classes] for labels [n], n >= 1."""
-    classes, bins = logits.shape[1], []
+    classes = logits.shape[1]
+    bins, parts = list[Bin](), list[BinPart]()
     if classes <= MAX_DENSE_CLASSES:
-        for label, column in enumerate(_EDGES.searchsorted(log_odds(logits) + math.log(classes - 1)).T):
-            own, others = (np.bincount(column[of], minlength=BINS) for of in (labels == label, labels != label))
-            bins += [(label, int(at), int(own[at]), int(others[at])) for at in np.flatnonzero(own + others)]
+        above_guess = log_odds(logits) + math.log(classes - 1)
+        for label in range(classes):
+            own_bins, own_parts = histogram(label, above_guess[:, label], labels == label)
+            bins += own_bins
+            parts += own_parts
     return ScoreSums(
         examples=len(labels),
         means={"loss": float(losses(logits, labels).mean())},
         cells=cells_of(labels, np.where(np.isfinite(logits), logits, -np.inf).argmax(axis=1)),
         bins=tuple(bins),
+        parts_of_bins=tuple(parts),
     )
 
 
 def fits_classes(sums: UserSums, classes: int) -> bool:
     """Return whether the sums name no other classes than so many."""
-    return all(
-        all(max(cell[:2]) < classes for cell in part.cells) and all(entry[0] < classes for entry in part.bins)
-        for part in sums.parts
-    )
+    in_matrices = (label for part in sums.parts for cell in part.cells for label in cell[:2])
+    in_histograms = (entry[0] for part in sums.parts for entry in (*part.bins, *part.parts_of_bins))
+    return all(label < classes for label in chain(in_matrices, in_histograms))
 
 
 class _Total:
@@ -71,7 +73,7 @@ class _Total:
         self.examples = 0
         self._sums: dict[str, float] = {}
         self._cells = Counter[tuple[int, int]]()
-        self._bins = defaultdict[int, NDArray[np.float64]](partial(np.zeros, (2, BINS)))
+        self._histograms = PooledHistograms()
 
     def add(self, part: ScoreSums) -> None:
         names = [name for name in part.means if not self.examples or name in self._sums]
@@ -79,8 +81,7 @@ class _Total:
         self.examples += part.examples
         for true, predicted, count in part.cells:
             self._cells[true, predicted] += count
-        for label, at, own, others in part.bins:
-            self._bins[label][:, at] += own, others
+        self._histograms.add(part)
 
     @property
     def means(self) -> dict[str, float]:
@@ -98,12 +99,8 @@ class _Total:
             variance = means[SQUARED_LABEL] - means[LABEL] ** 2
             r2 = 1 - loss / variance if variance > 1e-12 else float(loss == 0)
             return scores_of_counts(confusion, loss, Fit(r2, max(0.0, means[MEAN_ERROR.key])))
-        return scores_of_counts(confusion, loss, auc=list(map(self._auc, range(classes))) if self._bins else ())
-
-    def _auc(self, label: int) -> float | None:
-        own, others = self._bins[label]
-        pairs = own.sum() * others.sum()
-        return min(1.0, float((own * (others.cumsum() - others / 2)).sum() / pairs)) if pairs else None
+        auc = [self._histograms.auc(label) for label in range(classes)] if self._histograms else ()
+        return scores_of_counts(confusion, loss, auc=auc)
 
 
 class PooledSums:

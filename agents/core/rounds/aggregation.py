@@ -23,7 +23,7 @@ from fedbus.agents.core.rounds.server_update import (
     in_memory,
     server_update,
 )
-from fedbus.agents.core.rounds.settings import is_defended
+from fedbus.agents.core.rounds.settings import rejects_outliers
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, code_of
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
@@ -61,8 +61,7 @@ class RoundAggregation:
     def __init__(self, started: RunStarted, number: int, state: RoundState | None = None) -> None:
         self.state = state or round_state(started, number)
         self._started, self._config = started, started.config
-        # An experiment with an attack measures only the defences that its operator chose.
-        self.state.rejects_outliers = started.config.attack is None and not is_defended(started.config)
+        self.state.rejects_outliers = rejects_outliers(started.config)
         self._failure: RoundError | None = None
 
     @cached_property

@@ -211,7 +211,7 @@ class RunState:
     _is_labelled: bool = field(default=False, repr=False)
 
     def __post_init__(self) -> None:
-        self._stop = StopRule(self.started.config)
+        self.stop = StopRule(self.started.config)
         self._real = dict.fromkeys(self.started.config.real_users, "")
         """The real users, each with its present problem. They need no labels, and get tasks even while away."""
         self._has_places = self.started.config.visitors is not None
@@ -266,7 +266,7 @@ class RunState:
         elif isinstance(data, _PROGRESS_EVENTS):
             self.rounds.setdefault(data.round, RoundProgress(stored.time)).fold(data)
             if isinstance(data, ModelEvaluated | EvaluationFailed):
-                self._stop.fold(data)
+                self.stop.fold(data)
 
     def rejection_reason(self, number: int) -> str | None:
         """Return why round ``number`` cannot be requested now, or None.
@@ -314,16 +314,16 @@ class RunState:
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
         if is_unplanned and (last or progress is not None):
-            if self._stop.waits_for(self._last_model.round if self._last_model else 0):
+            if self.stop.waits_for(self._last_model.round if self._last_model else 0):
                 return None
-            if reason := self._stop.reason:
+            if reason := self.stop.reason:
                 return self._finished_event("completed", reason, last)
         if 1 <= last < rounds and is_unplanned:
             users = (user for user in self.users if user not in self.labelled or self._usable(user))
             if reason := self.budget.reason_to_end(number, users, self._busy_at):
                 return self._finish(last, reason)
         if last >= rounds:
-            return self._finish(last, self._stop.missed_target)
+            return self._finish(last, self.stop.missed_target)
         if progress is None or progress.started is None:
             # Only an operator can request the first round.
             return RoundStarted(run=self.run, round=number) if last >= 1 else None

@@ -16,6 +16,7 @@ from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
 from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.run_config import (
     FEDNOVA,
     SCAFFOLD,
@@ -83,11 +84,19 @@ def check_settings(config: RunConfig) -> None:
 
 def _check_target(config: RunConfig) -> None:
     target, criterion = config.stop_at, config.criterion
-    if target is not None and target > 1 and criterion.is_more_better:
-        fraction = f"for {target:g} %, write `stop_at={target / 100:g}`"
+    if criterion.direction and not config.code_digest:
         raise SettingsConflictError(
-            f"no model reaches `stop_at={target:g}`, because {criterion.name} is at most 1",
-            hint=fraction if target <= 100 else "write a fraction, such as `stop_at=0.8`",
+            f"`best_by={criterion}` names a mean of own code, and the run has no own code",
+            hint=f"use one of {', '.join(CRITERIA)}",
+        )
+    if target is not None and target > 1 and criterion.is_at_most_one:
+        hint = "write a fraction, such as `stop_at=0.8`"
+        if target <= 100:
+            hint = f"for {target:g} %, write `stop_at={target / 100:g}`"
+        if config.code_digest:
+            hint += f"; if the code returns percentages, add `best_by=max:{criterion.measure}`"
+        raise SettingsConflictError(
+            f"no model reaches `stop_at={target:g}`, because {criterion.name} is at most 1", hint=hint
         )
 
 
@@ -120,7 +129,7 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
     for part, found in parts.items():
         if criterion.class_name and classes.index(criterion.class_name) not in found:
             problem = f"no example of {criterion.class_name!r}"
-        elif criterion.measure == "auc" and found.min() == found.max():
+        elif criterion.base_measure.key == "auc" and found.min() == found.max():
             problem = "only one class"
         if problem:
             raise SettingsConflictError(
@@ -206,6 +215,18 @@ def is_defended(config: RunConfig) -> bool:
         return True
     strategy = built_in().get(config.strategy)
     return bool(strategy and (issubclass(strategy, StoringStrategy) or (strategy.CLIPS and config.clip_to_median)))
+
+
+def rejects_outliers(config: RunConfig) -> bool:
+    """Return whether a round leaves out updates that are absurdly larger than its others.
+
+    This guards against a broken client among many similar ones. The honest updates of a few sites can differ by any
+    factor, and so can those of own code, whose parameters have no known scale.
+    """
+    if config.sites or config.code_digest:
+        return False
+    # An experiment with an attack measures only the defences that its operator chose.
+    return config.attack is None and not is_defended(config)
 
 
 def uses_methods(config: RunConfig) -> bool:

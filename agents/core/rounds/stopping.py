@@ -7,6 +7,7 @@ no round while a score is missing. Hence the run stops after the same round, how
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.counting import number_of
@@ -14,6 +15,18 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.data.wording import some_of
+
+SHOWN_SITES = 3
+"""Most absent sites that a reason names. The reason of a run has at most 500 characters."""
+
+
+class _Gain(NamedTuple):
+    """The round with the best value so far, and the number of scored rounds since."""
+
+    round: int
+    value: float
+    rounds_since: int = 0
 
 
 @dataclass
@@ -28,8 +41,8 @@ class StopRule:
     _known: int = -1
     """The newest round with a result."""
     _latest: ModelEvaluated | None = None
-    _gains: dict[tuple[str, ...], tuple[int, float, int]] = field(default_factory=dict)
-    """The round of the last gain, its value, and the rounds since. Each set of real users with scores has its own."""
+    _gains: dict[tuple[str, ...], _Gain] = field(default_factory=dict)
+    """The last gain. Each set of real users with scores has its own."""
 
     def fold(self, data: ModelEvaluated | EvaluationFailed) -> None:
         """Apply the result of an evaluation. Applying it twice changes nothing."""
@@ -45,12 +58,16 @@ class StopRule:
 
     def _count(self, number: int, users: tuple[str, ...], score: Score, halves: Halves | None) -> None:
         # The users' own code scores all their held-out examples at once.
-        if not (halves or users) or (value := self._criterion.value(halves.selection if halves else score)) is None:
+        if not (halves or users):
             return
-        if (best := self._gains.get(users)) is None or self._exceeds(value, best[1]):
-            self._gains[users] = number, value, 0
+        value = self._criterion.value(halves.selection if halves else score)
+        if value is None:
+            return
+        best = self._gains.get(users)
+        if best is None or self._exceeds(value, best.value):
+            self._gains[users] = _Gain(number, value)
         else:
-            self._gains[users] = best[0], best[1], best[2] + 1
+            self._gains[users] = best._replace(rounds_since=best.rounds_since + 1)
 
     @property
     def _criterion(self) -> Criterion:
@@ -73,24 +90,64 @@ class StopRule:
 
     @property
     def reason(self) -> str:
-        """Why the run stops after the newest round with a result, or an empty text if it goes on."""
-        if self._latest is None or (best := self._gains.get(self._latest.users)) is None:
-            return ""
-        (number, value, without_gain), target, patience = best, self.config.stop_at, self.config.stop_after
-        model = f"round {number}" if number else "the base model"
-        if target is not None and not self._exceeds(target, value):
-            verb = "has reached" if number else "already meets"
-            return f"{model} {verb} the target of {target:g}: {self._name} is {value:.4g} {self._examples}"
-        if patience is not None and without_gain >= patience:
-            rounds = number_of(patience, "rounds")
-            return f"no gain in {rounds} since {model}, whose {self._name} is {value:.4g} {self._examples}"
-        return ""
+        """Why the run stops after the newest round with a result, or an empty text if it goes on.
+
+        The sites that remain may be the easy ones. So the target counts only if no site that has scored before is away.
+        """
+        reached = "" if self._has_lost_a_site else self._reached_target
+        reason = reached or self._stalled
+        return reason + self._absences if reason else ""
+
+    @property
+    def released_reason(self) -> str:
+        """The ``reason`` of released versions, which took no notice of absent sites. Replays accept it too."""
+        return self._reached_target or self._stalled
 
     @property
     def missed_target(self) -> str:
         """The reason of a run that ends with its last round although it has a target, else an empty text."""
         target = self.config.stop_at
-        return "" if target is None else f"{self._name} has not reached the target of {target:g} {self._examples}"
+        if target is None:
+            return ""
+        if self._reached_target:
+            return f"{self._name} has reached the target of {target:g} only at some sites{self._absences}"
+        return f"{self._name} has not reached the target of {target:g} {self._examples}"
+
+    @property
+    def _best(self) -> _Gain | None:
+        return self._gains.get(self._latest.users) if self._latest else None
+
+    @property
+    def _reached_target(self) -> str:
+        best, target = self._best, self.config.stop_at
+        if best is None or target is None or self._exceeds(target, best.value):
+            return ""
+        subject = f"round {best.round} has reached" if best.round else "the base model already meets"
+        return f"{subject} the target of {target:g}: {self._name} is {best.value:.4g} {self._examples}"
+
+    @property
+    def _stalled(self) -> str:
+        best, patience = self._best, self.config.stop_after
+        if best is None or patience is None or best.rounds_since < patience:
+            return ""
+        model = f"round {best.round}" if best.round else "the base model"
+        rounds = number_of(patience, "rounds")
+        return f"no gain in {rounds} since {model}, whose {self._name} is {best.value:.4g} {self._examples}"
+
+    @property
+    def _scorers(self) -> set[str]:
+        """The real users in the newest score."""
+        return set(self._latest.users) if self._latest else set()
+
+    @property
+    def _has_lost_a_site(self) -> bool:
+        return any(not self._scorers.issuperset(users) for users in self._gains)
+
+    @property
+    def _absences(self) -> str:
+        """The end of a reason, which names the sites that are not in the newest score."""
+        absent = sorted(set(self.config.real_users) - self._scorers)
+        return f"; the score leaves out {some_of(absent, SHOWN_SITES)}" if absent else ""
 
     @property
     def _name(self) -> str:

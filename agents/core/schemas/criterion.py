@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure, ModelFigures
+from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, NAME_PATTERN, Measure, ModelFigures, named_measure
 
 DEFAULT_CRITERION = ACCURACY.key
 CLASS_MEASURES = {key: each.name for key, each in MEASURES.items() if each.is_per_class}
@@ -14,63 +15,103 @@ CLASS_MEASURES = {key: each.name for key, each in MEASURES.items() if each.is_pe
 CRITERIA = tuple(key for key, each in MEASURES.items() if each.is_criterion)
 MAX_CRITERION = 1_000
 """Maximum characters of a criterion, which can contain the name of a class."""
+DIRECTIONS = ("max", "min")
+"""The prefixes of a criterion that names a mean of own code, as in ``min:rmse``."""
+_USUAL_NAME = re.compile(
+    r"(?:(?:eval|test|val|valid|validation)[-_ ])?(?:(?P<accuracy>acc|accuracy)|(?P<loss>(?:log_?)?loss))"
+)
+
+
+def usual_name(name: str) -> str:
+    """Return ``accuracy`` or ``loss`` for their common spellings, such as ``eval_acc``. Other names pass."""
+    match = _USUAL_NAME.fullmatch(name.lower())
+    return (match and match.lastgroup) or name
 
 
 class Criterion(NamedTuple):
     """A measure, and the class to which it applies. Without a class, ``CLASS_MEASURES`` are means over the classes.
 
     For a model that estimates a quantity, ``accuracy`` stands for R².
+
+    Attributes:
+        direction: one of ``DIRECTIONS`` if ``measure`` is the name of a mean that own code returns.
     """
 
     measure: str = DEFAULT_CRITERION
     class_name: str = ""
+    direction: str = ""
 
     @classmethod
     def parse(cls, text: str) -> Criterion:
-        """Read a criterion such as ``f1`` or ``recall:fraud``.
+        """Read a criterion such as ``f1``, ``recall:fraud`` or ``min:rmse``.
 
         Raises:
             ValueError: the measure is unknown, or has no value for a class.
         """
-        written, colon, class_name = text.partition(":")
-        measure = written.lower()
-        if measure not in (CLASS_MEASURES if colon else CRITERIA) or (colon and not class_name):
-            raise ValueError(
-                f"{text!r} is no criterion: use {', '.join(CRITERIA)}, or that of a class, as in recall:fraud"
-            )
-        return cls(measure, class_name)
+        written, colon, name = text.partition(":")
+        first = written.lower()
+        if first in DIRECTIONS and re.fullmatch(NAME_PATTERN, name):
+            return cls(name, direction=first)
+        if first in CLASS_MEASURES and name:
+            return cls(first, name)
+        if first in CRITERIA and not colon:
+            return cls(first)
+        raise ValueError(
+            f"{text!r} is no criterion: use {', '.join(CRITERIA)}, or that of a class, as in recall:fraud; "
+            "a mean that own code returns needs max: or min:, as in min:rmse"
+        )
 
     def __str__(self) -> str:
+        if self.direction:
+            return f"{self.direction}:{self.measure}"
         return f"{self.measure}:{self.class_name}" if self.class_name else self.measure
+
+    @property
+    def base_measure(self) -> Measure:
+        """Its measure, without regard to a class."""
+        if not self.direction:
+            return MEASURES[self.measure]
+        return replace(named_measure(self.measure), is_criterion=True, is_more_better=self.direction == "max")
 
     @property
     def name(self) -> str:
         """Its name in texts, such as "mean F1" or "recall of fraud"."""
-        name = MEASURES[self.measure].name
-        return f"{name} of {self.class_name}" if self.class_name else "mean " * (self.measure in CLASS_MEASURES) + name
+        measure = self.base_measure
+        if self.class_name:
+            return f"{measure.name} of {self.class_name}"
+        return f"mean {measure.name}" if measure.is_per_class else measure.name
 
     def metric(self, main: Measure = ACCURACY) -> Measure:
         """Return its measure, under its own name and key. Accuracy stands for the run's ``main`` measure."""
-        return main if self == Criterion() else replace(MEASURES[self.measure], name=self.name, key=str(self))
+        return main if self == Criterion() else replace(self.base_measure, name=self.name, key=str(self))
 
     @property
     def needs_classes(self) -> bool:
         """Whether only classifiers have it. All models have an accuracy or R², and a loss."""
-        return MEASURES[self.measure].needs == "classes"
+        return self.base_measure.needs == "classes"
 
     @property
     def is_more_better(self) -> bool:
         """Whether the better of two models has the higher value."""
-        return MEASURES[self.measure].is_more_better
+        return self.base_measure.is_more_better
+
+    @property
+    def is_at_most_one(self) -> bool:
+        """Whether no model can have a value above 1."""
+        return self.is_more_better and not self.direction
 
     def value(self, score: ModelFigures) -> float | None:
         """Return its value in a score, or None if the score has none.
 
         A score has the value for a class only if this is the criterion of the score's run.
         """
-        field = "of_class" if self.class_name else self.measure
-        value: float | None = score.value if field == DEFAULT_CRITERION else getattr(score, field)
-        return value
+        if self.class_name:
+            return score.of_class
+        if not self.direction:
+            return score.declared(self.measure)
+        # The metrics of a Flower app are stored under their usual names.
+        value = score.returned(self.measure)
+        return score.returned(usual_name(self.measure)) if value is None else value
 
     def merit(self, score: ModelFigures) -> float:
         """Return a number that is higher for a better score. It is minus infinity for a score without the value."""

@@ -13,6 +13,11 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 from fedbus.bus.schemas.values import Frozen, optional
 
+NAME_PATTERN = r"^[A-Za-z][A-Za-z0-9 _./@-]{0,63}$"
+"""The names of the means that own code returns."""
+_NAMED = "metrics."
+"""Start of the key of such a mean."""
+
 
 class Counts(NamedTuple):
     """For each class, the numbers of its correct predictions, of its examples, and of all its predictions."""
@@ -54,7 +59,11 @@ class Measure:
 
     def of(self, model: ModelFigures | None) -> float | None:
         """Return its value for a model, or None if the model has none."""
-        return model.measures().get(self) if model else None
+        if model is None:
+            return None
+        if self.key.startswith(_NAMED):
+            return model.returned(self.name)
+        return model.measures().get(self)
 
     def text(self, value: float | None, missing: str = "") -> str:
         """Format a value, such as "74.2%" or "0.742". In the unit of the label, it has three significant digits."""
@@ -73,6 +82,11 @@ class Measure:
     def named(self, value: float | None) -> str:
         """Return name and value, such as "accuracy 74.2%"."""
         return f"{self.name} {self.text(value, 'unknown')}"
+
+
+def named_measure(name: str) -> Measure:
+    """Return the measure of a mean that own code returns. Its range and its better direction are unknown."""
+    return Measure(name, "plain", needs=None, is_criterion=False, key=_NAMED + name)
 
 
 def _per_class(name: str, formula: Callable[[int, int, int], float]) -> Measure:
@@ -130,18 +144,42 @@ class ModelFigures(Frozen):
         """
         return next(iter(self.measures()), ACCURACY)
 
+    def declared(self, key: str) -> Value:
+        """Return the value of one of ``MEASURES``. R² and the loss have their signs."""
+        if key == ACCURACY.key:
+            return self.value
+        if key == LOSS.key and self.loss is None:
+            # Events store a loss below zero among the named means, because released sites refuse it in the field.
+            return self._stored_means().get(key)
+        value: Value = getattr(self, key)
+        return value
+
+    def returned(self, name: str) -> Value:
+        """Return the mean that own code has returned under this name. One that fits a field is stored there."""
+        means = self._stored_means()
+        if name not in means and name in MEASURES:
+            return self.declared(name)
+        return means.get(name)
+
+    def _stored_means(self) -> dict[str, float]:
+        return getattr(self, "metrics", {})
+
+    def _named_means(self) -> dict[str, float]:
+        """Return the means of a subclass with ``metrics`` that are no declared measure, sorted by name."""
+        return {name: value for name, value in sorted(self._stored_means().items()) if name != LOSS.key}
+
     def measures(self) -> dict[Measure, float]:
         """Return the known measures with their values. The named means of a subclass with ``metrics`` come last."""
         values = {ACCURACY if self.mean_absolute_error is None else R2: self.value}
-        values |= {each: getattr(self, key) for key, each in MEASURES.items() if each is not ACCURACY}
-        for name, value in sorted(getattr(self, "metrics", {}).items()):
-            values[Measure(name, "plain", needs=None, is_criterion=False, key=f"metrics.{name}")] = value
+        values |= {each: self.declared(key) for key, each in MEASURES.items() if each is not ACCURACY}
+        values |= {named_measure(name): value for name, value in self._named_means().items()}
         return {each: value for each, value in values.items() if value is not None}
 
     def figures(self) -> dict[str, Any]:
-        """Return the fields of ``ModelFigures``, and any named means. R² has its sign."""
-        keys = (*ModelFigures.model_fields, *["metrics"] * bool(getattr(self, "metrics", None)))
-        return {key: getattr(self, key) for key in keys} | {ACCURACY.key: self.value}
+        """Return the fields of ``ModelFigures``, and any named means. R² and the loss have their signs."""
+        fields = {key: self.declared(key) for key in ModelFigures.model_fields}
+        means = self._named_means()
+        return fields | {"metrics": means} if means else fields
 
     def side_measures(self) -> dict[Measure, float]:
         """Return the known measures that are not criteria, such as the mean error. Texts show them before the loss."""

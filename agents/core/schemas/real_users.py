@@ -24,6 +24,10 @@ EXCUSED = "excused"
 """The ``attempt`` of the rejection that abandons the task of an excused site."""
 BINS = 256
 """Bins of the histograms from which the AUC is computed."""
+MAX_HALVINGS = 16
+"""Most times that a crowded bin is halved. Smaller parts would be below the precision of float32."""
+Bin = tuple[Count, Count, Count, Count]
+BinPart = tuple[Count, Count, Annotated[int, Field(ge=2, lt=2 << MAX_HALVINGS)], Count, Count]
 
 Problem = Literal[
     "missing_column",
@@ -79,15 +83,20 @@ class ScoreSums(Frozen):
     cells: Annotated[tuple[tuple[Count, Count, Count], ...], Field(max_length=MAX_CELLS), FailFast()] = optional(
         (), "the confusion matrix without its zeros: true class, predicted class, count"
     )
-    bins: Annotated[tuple[tuple[Count, Count, Count, Count], ...], Field(max_length=MAX_CELLS), FailFast()] = optional(
+    bins: Annotated[tuple[Bin, ...], Field(max_length=MAX_CELLS), FailFast()] = optional(
         (), "histograms of each class's log-odds: class, bin, examples of the class, other examples"
+    )
+    parts_of_bins: Annotated[tuple[BinPart, ...], Field(max_length=MAX_CELLS), FailFast()] = optional(
+        (),
+        "the parts of crowded bins: class, bin, part, examples of the class, other examples. The whole bin is part 1, "
+        "and part p has the halves 2p and 2p + 1",
     )
 
     @model_validator(mode="after")
     def _adds_up(self) -> Self:
         if self.cells and sum(cell[2] for cell in self.cells) != self.examples:
             raise ValueError("the confusion matrix has another number of examples")
-        if any(entry[1] >= BINS for entry in self.bins):
+        if any(entry[1] >= BINS for entry in (*self.bins, *self.parts_of_bins)):
             raise ValueError(f"a histogram has {BINS} bins")
         return self
 

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import FailFast, Field
 
-from fedbus.agents.core.schemas.measures import ModelFigures
+from fedbus.agents.core.schemas.measures import NAME_PATTERN, ModelFigures
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen, Name, Ref, ShortText, optional
 
 LARGEST_LOSS = 1e4
@@ -21,7 +21,7 @@ Count = Annotated[int, Field(ge=0, le=LARGEST_COUNT)]
 Prediction = Annotated[int, Field(ge=-LARGEST_COUNT, le=LARGEST_COUNT)]
 Seconds = Annotated[float, Field(ge=0, le=LONGEST_S)]
 Loss = Annotated[float, Field(ge=-LARGEST_FLOAT, le=LARGEST_FLOAT)]
-MetricName = Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9 _./@-]{0,63}$")]
+MetricName = Annotated[str, Field(pattern=NAME_PATTERN)]
 MAX_METRICS = 32
 """Most named means in an evaluation."""
 

@@ -510,7 +510,8 @@ class RunConfig(Frozen):
     best_by: CriterionText = setting(
         DEFAULT_CRITERION,
         "Criterion for the best round and for stopping early: accuracy (R² for a quantity), loss, or the mean over "
-        "the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud.",
+        "the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud. "
+        "For any mean that own code returns, write max:NAME or min:NAME.",
         max_length=MAX_CRITERION,
         metavar="MEASURE[:CLASS]",
     )

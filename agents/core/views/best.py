@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.measures import LOSS
 from fedbus.agents.core.schemas.results import Halves, Score
 
 CLEARLY_WORSE = 0.01
@@ -68,10 +69,13 @@ def choice_note(best: int, merits: Mapping[int, float]) -> str:
 
 
 def comparable_rounds(scored: Iterable[ScoredRound]) -> list[ScoredRound]:
-    """Return the rounds that were measured on the same examples as the newest one."""
+    """Return the rounds that were measured on the same examples as the newest one, with its criterion."""
     rounds = list(scored)
-    users = max(rounds, key=lambda entry: entry.round).users if rounds else ()
-    return [entry for entry in rounds if entry.users == users]
+    if not rounds:
+        return []
+    newest = max(rounds, key=lambda entry: entry.round)
+    # The criterion follows from what own code returns, so it can change between rounds.
+    return [entry._replace(criterion=newest.criterion) for entry in rounds if entry.users == newest.users]
 
 
 def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
@@ -84,15 +88,21 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
     Only ``comparable_rounds`` compete. None is the best if the users' own code does not report the criterion.
     """
-    rounds = [it for it in comparable_rounds(scored) if not it.users or it.criterion.value(it.score) is not None]
+    rounds = [entry for entry in comparable_rounds(scored) if _competes(entry)]
     if not all(entry.halves for entry in rounds):
         rounds = [entry._replace(halves=None) for entry in rounds]
     return min(rounds, key=_order, default=None)
 
 
+def _competes(entry: ScoredRound) -> bool:
+    # Recordings of earlier versions lack the means over the classes. The loss decides there.
+    may_lack_value = not entry.users and not entry.criterion.direction and entry.score.accuracy is not None
+    return may_lack_value or entry.criterion.value(entry.score) is not None
+
+
 def _order(entry: ScoredRound) -> tuple[float, float, int]:
     score = entry.halves.selection if entry.halves else entry.score
-    return -entry.criterion.merit(score), score.loss or 0.0, entry.round
+    return -entry.criterion.merit(score), LOSS.of(score) or 0.0, entry.round
 
 
 def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:

@@ -48,8 +48,8 @@ def metric_of(kind: str) -> Measure:
 
 def leading_measure(criterion: Criterion, model: ModelFigures) -> Measure:
     """Return the measure by which real users are compared: that of the criterion, or else the model's main one."""
-    measure = MEASURES[criterion.measure]
-    return measure if measure in model.measures() and not criterion.class_name else model.metric
+    measure = criterion.base_measure
+    return model.metric if criterion.class_name or measure.of(model) is None else measure
 
 
 def list_heading(kinds: Iterable[str]) -> str:
@@ -80,7 +80,7 @@ def further_criterion(
 
     That is the run's criterion, or else the mean recall if the accuracy hides classes on which the model fails.
     """
-    if criterion.needs_classes:
+    if criterion.needs_classes or criterion.direction:
         return criterion
     is_hiding = traits_of(kind).named_classes and recall is not None and (accuracy or 0) - recall >= HIDDEN_GAP
     return Criterion("recall") if is_hiding else None

@@ -40,6 +40,7 @@ from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_
 from fedbus.agents.runtime.run_control.run_setup import put_with_states
 from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunObjects, RunSources
 from fedbus.agents.runtime.run_control.site_lookup import with_invited
+from fedbus.agents.runtime.run_control.site_restart import what_begins_anew
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus, Objects
@@ -57,6 +58,7 @@ class Successor:
         scored: that model's round with its score, or ``None`` if it was not evaluated.
         warning: a sentence if no round was chosen and the newest model is clearly worse than the best, else empty.
         file: settings of the new run, and the sources of its data and model.
+        notes: sentences on what the sites of the new run do not take over.
     """
 
     run: str
@@ -64,6 +66,7 @@ class Successor:
     scored: ScoredRound | None
     warning: str
     file: PreparedRun
+    notes: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         score = f" ({criterion_text(it.criterion, it.score, is_named=True)})" if (it := self.scored) else ""
@@ -93,12 +96,16 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     _check_changes(started, changes, has_data=has_data)
     if not has_data:
         changes["objects"] = objects_of(started).model_dump() | {"base_model": model.name}
+    if started.config.sites and (number or started.config.skip_alone):
+        # A model alone would start from what the sites have learned together. Released sites obey this setting too.
+        changes["skip_alone"] = True
     file = resolve_choices(changes, earlier=started.config)
     if not has_data:
         await check_held_back(bus, started, model, file.config)
     if has_data and isinstance(file.sources, RunSources):
         file = replace(file, sources=DataForModel(file.sources, started.artifacts, model, started.dataset))
-    return Successor(started.run, number, scored, run_models.warning(number) if choice is None else "", file)
+    warning = run_models.warning(number) if choice is None else ""
+    return Successor(started.run, number, scored, warning, file, tuple(what_begins_anew(started.config, file.config)))
 
 
 async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -> dict[str, Any]:
@@ -132,7 +139,7 @@ def check_on_server(started: RunStarted) -> None:
     if started.config.has_real_users:
         raise DataAtSitesError(
             f"the examples and states of {started.run} stay at its {'sites' if started.config.sites else 'visitors'}",
-            hint=f"continue there: fedbus run start --from {started.run}",
+            hint=f"start a new run there from its model, without their states: fedbus run start --from {started.run}",
         )
     if started.config.code_digest:
         raise RunFileError(

@@ -274,7 +274,7 @@ def score_in_words(model: RunModel) -> str:
     error = MEAN_ERROR.text(model.score.mean_absolute_error)
     in_unit = f"mean absolute error {error} in the unit of the label, " if error else ""
     heading = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(model.score.value)}"
-    score = f"{heading}, {in_unit}{LOSS.named(model.score.loss)}."
+    score = f"{heading}, {in_unit}{LOSS.named(LOSS.of(model.score))}."
     if model.scored_by:
         score = pooled
     elif means := means_text(model.score):

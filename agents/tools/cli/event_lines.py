@@ -134,7 +134,9 @@ def best_text(view: RunView, best: ScoredRound) -> str:
 
 def further_of(view: RunView, score: Score) -> Criterion | None:
     """Return the criterion to show beside the accuracy and the loss of a model of this run, if any."""
-    return further_criterion(view.criterion, task_type_of(view), score.accuracy, score.recall)
+    further = further_criterion(view.criterion, task_type_of(view), score.accuracy, score.recall)
+    is_main_measure = further is not None and further.name == score.metric.name
+    return None if is_main_measure else further
 
 
 def _result_clause(view: RunView) -> str:
@@ -263,8 +265,10 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     # Leave out the labelling, for which the plan of the first round waits.
     seconds = seconds_between(round_.planned_at, round_.published_at) if data.round == 1 else round_.seconds
     took = f", {seconds:.1f} s" if seconds is not None else ""
-    others = {**data.updated.side_measures(), LOSS: data.updated.loss}
-    sides = "".join(f"{it.named(value)}, " for it, value in others.items() if it != metric and value is not None)
+    others = {**data.updated.side_measures(), LOSS: LOSS.of(data.updated)}
+    shown = {metric.name, *([criterion.name] if criterion else [])}
+    known = {measure: value for measure, value in others.items() if value is not None}
+    sides = "".join(f"{measure.named(value)}, " for measure, value in known.items() if measure.name not in shown)
     spent = "" if round_.privacy is None or round_.privacy.epsilon is None else f", ε {round_.privacy.epsilon:g}"
     negative = round_.rules.published.negative_variances if round_.rules.published else 0
     kept = (

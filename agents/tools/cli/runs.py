@@ -115,6 +115,8 @@ async def _begin(
         if successor.warning:
             errors.print(successor.warning, soft_wrap=True)
         console.print(f"{run} starts from {successor}", soft_wrap=True)
+        for note in successor.notes:
+            console.print(note, soft_wrap=True)
         if (ended := await end_of(bus, successor.run)) and ended.status == "failed":
             errors.print(
                 f"{run} has the settings of {successor.run} except for your changes, and {successor.run} failed: "

@@ -10,7 +10,7 @@ from itertools import islice
 from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import Progress
 from fedbus.agents.core.schemas.measures import LOSS, MEASURES
 from fedbus.agents.core.schemas.results import Score
@@ -227,11 +227,11 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
     values = [value for score in scores if (value := metric.of(score)) is not None]
     if not values:
         return
-    has_loss = metric is not LOSS and last.loss is not None
+    losses = [loss for score in scores if (loss := LOSS.of(score)) is not None]
+    has_loss = metric is not LOSS and LOSS.of(last) is not None
     if len(scores) == 1:
-        yield _row(
-            "held-out" if max(view.scored) else "base", metric.named(values[0]), f", {LOSS.named(last.loss)}" * has_loss
-        )
+        loss_text = f", {LOSS.named(losses[-1])}" if has_loss else ""
+        yield _row("held-out" if max(view.scored) else "base", metric.named(values[0]), loss_text)
         return
     if further := further_of(view, last):
         yield from _chart_of(further, scores, width, plain=plain)
@@ -242,8 +242,8 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
         "held-out" if metric.is_percentage else metric.name, f"{start} ", (curve, "green"), " ", (end, "bold"), gain
     )
     if has_loss:
-        curve = sparkline([score.loss for score in scores if score.loss is not None], width, plain=plain)
-        yield _row("loss", f"{LOSS.text(first.loss)} ", (curve, "magenta"), f" {LOSS.text(last.loss)}")
+        curve = sparkline(losses, width, plain=plain)
+        yield _row("loss", f"{LOSS.text(losses[0])} ", (curve, "magenta"), f" {LOSS.text(losses[-1])}")
     if result := result_text(view):
         yield _row("result" if view.finished else "so far", result)
     if better := view.best_before_newest:
@@ -253,12 +253,13 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
 
 
 def _chart_of(criterion: Criterion, scores: Sequence[Score], width: int, *, plain: bool) -> Iterator[RenderableType]:
-    """Yield the chart of a measure of the classes, if the scores have it."""
+    """Yield the chart of a further criterion, if the scores have it."""
     if values := [value for score in scores if (value := criterion.value(score)) is not None]:
         start, end = map(criterion.metric().text, (values[0], values[-1]))
-        curve, label = sparkline(values, width, plain=plain), MEASURES[criterion.measure].name
-        which = f", {criterion.class_name or 'mean of the classes'}" * (criterion.measure in CLASS_MEASURES)
-        yield _row(label, f"{start} ", (curve, "green"), " ", (end, "bold"), which)
+        measure = criterion.base_measure
+        curve = sparkline(values, width, plain=plain)
+        which = f", {criterion.class_name or 'mean of the classes'}" if measure.is_per_class else ""
+        yield _row(measure.name, f"{start} ", (curve, "green"), " ", (end, "bold"), which)
 
 
 def _rounds(view: RunView) -> Listing:

@@ -69,7 +69,7 @@ class RunMeasure(NamedTuple):
             criterion, target = Criterion.parse(score or DEFAULT_CRITERION), float(value)
         except ValueError:
             raise RunFileError(f"metric is the name of a result, not {text!r}", hint=f"use {FORMS}") from None
-        if not 0 <= target < math.inf or (criterion.is_more_better and target > 1):
+        if not 0 <= target < math.inf or (criterion.is_at_most_one and target > 1):
             raise RunFileError(f"no run can reach {value} in the metric {text}", hint="write 80 % as 0.8")
         return cls(kind, criterion, target)
 

@@ -22,6 +22,9 @@ from fedbus.bus.interface import Objects
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 
+Pooled = ModelEvaluated | EvaluationFailed | str
+"""The event that the sums of a round give, or why they give none."""
+
 
 class PoolingReplay:
     """Computes each user's score and each pooled evaluation again. It only reads from ``objects``."""
@@ -44,7 +47,19 @@ class PoolingReplay:
                 pass
             case ModelEvaluated() | EvaluationFailed():
                 what = f"the pooled scores of round {data.round}"
-                outcome.expect(stored, "evaluator", what, await self._pooled(data.round))
+                outcome.expect(stored, "evaluator", what, self._as_released(await self._pooled(data.round), data))
+
+    def _as_released(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
+        """Return the evaluation with the recorded criterion, if a released evaluator would have chosen that one.
+
+        Those evaluators overlooked a loss below zero, and an accuracy in percent.
+        """
+        if not (isinstance(expected, ModelEvaluated) and isinstance(recorded, ModelEvaluated)):
+            return expected
+        has_named_means = expected.base.metrics or expected.updated.metrics
+        if has_named_means and recorded.best_by in (self._started.config.best_by, "loss"):
+            return expected.model_copy(update={"best_by": recorded.best_by})
+        return expected
 
     async def _answer(self, data: UserEvaluated) -> UserEvaluated | str:
         config, score, examples = self._started.config, None, 0
@@ -62,7 +77,7 @@ class PoolingReplay:
         score = data.score if score and data.score and _agree(score, data.score) else score
         return data.model_copy(update={"score": score, "examples": examples, "model": self._models.get(data.round, "")})
 
-    async def _pooled(self, number: int) -> ModelEvaluated | EvaluationFailed | str:
+    async def _pooled(self, number: int) -> Pooled:
         of_base, answers = (list(self._answers[each].values()) for each in (0, number))
         if min(len(of_base), len(answers)) < len(self._started.config.real_users):
             return "nothing: the answer of a user is missing"

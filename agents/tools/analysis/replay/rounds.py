@@ -203,7 +203,16 @@ class DispatcherReplay:
             # The deadline depends on the dispatcher's clock. Older dispatchers set no bound on the values in an update.
             bound = data.largest_value and expected.largest_value
             return expected.model_copy(update={"spec": data.spec, "deadline": data.deadline, "largest_value": bound})
+        if isinstance(data, RunFinished) and data.reason and self.state.started.config.sites:
+            return self._end_as_released(data) or expected
         return expected
+
+    def _end_as_released(self, recorded: RunFinished) -> RunFinished | None:
+        """Return the end of a run at sites if a released dispatcher would have stopped it for the recorded reason."""
+        if recorded.reason != self.state.stop.released_reason:
+            return None
+        final_model = self.state.newest_model(recorded.rounds + 1)
+        return recorded.model_copy(update={"status": "completed", "final_model": final_model})
 
     def _check_spec(self, plan: RoundPlanned, sequence: int, outcome: Replay) -> None:
         """Compare the settings of a round's tasks, if the recording has the object to which the plan refers."""
@@ -258,8 +267,10 @@ class AggregatorReplay:
                 return self._check_model(data, aggregation, stored, outcome)
             case RoundClosed():
                 state = self._as_read(aggregation, data)
-                # Older aggregators left out no outliers.
-                state.rejects_outliers &= bool(data.outliers)
+                # The oldest aggregators left out no outliers. Later ones also left out those of sites and own code.
+                config = self.run.started.config
+                was_filtered = state.rejects_outliers or bool(config.sites or config.code_digest)
+                state.rejects_outliers = was_filtered and bool(data.outliers)
                 expected = state.decide(self._driver.time)
             case RoundFailed(code="went_back"):
                 return data

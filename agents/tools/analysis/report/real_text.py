@@ -27,7 +27,8 @@ def pooled_table(report: RunReport) -> TextTable:
     criterion, models = Criterion.parse(report.best_by), [*base, *report.rounds]
     known = dict.fromkeys(each for row in models for each in row.measures())
     wanted = (each for each in known if not each.is_per_class or not report.base or report.base.recall is None)
-    shown = [each for each in dict.fromkeys((report.metric, LOSS, *wanted)) if each in known][:MAX_MEASURES]
+    by_name = {each.name: each for each in (report.metric, LOSS, *wanted)}
+    shown = [each for each in by_name.values() if any(each.of(row) is not None for row in models)][:MAX_MEASURES]
     values = {criterion.metric(): criterion.value} if criterion.class_name else {}
     best = report.best.round if report.best and report.compared else None
     has_noise = report.privacy is not None and report.privacy.epsilon is not None
@@ -96,7 +97,7 @@ def real_users_table(report: RunReport) -> TextTable:
     caption = f"{measure.name} on each site's held-out examples." * any(it.base or it.round for it in report.real_users)
     caption += f" Together: the model of round {newest}." * bool(newest)
     if any(user.alone for user in report.real_users):
-        caption += f" Alone: a model that the site trains by itself, at its {which} round."
+        caption += f" Alone: a model that the site trains by itself, without the server's step, at its {which} round."
     return TextTable(caption, ("site", "examples", "held out", "base", "together", f"{which} alone"), rows)
 
 

@@ -203,6 +203,8 @@ def best_in_words(report: RunReport) -> str:
     """
     criterion = Criterion.parse(report.best_by)
     best, values = report.best, report.values_by_round(criterion)
+    if not values:
+        return _how_to_choose_best(report)
     if best is None or not report.compared or best.round not in values:
         return ""
     if report.final.is_independent and (value := criterion.value(best)) is not None:
@@ -211,6 +213,18 @@ def best_in_words(report: RunReport) -> str:
     differ = len({report.base_scored_by, *(row.scored_by for row in report.rounds)} - {()}) > 1
     among = "; only rounds that the same sites have scored compete" * differ
     return f"best: {name_of(best.round)}, {quality}{choice_note(best.round, _merits(report))}{among}"
+
+
+def _how_to_choose_best(report: RunReport) -> str:
+    """Return a line for a run whose own code does not return its criterion, or "" if it returns nothing."""
+    names = [measure.name for measure in report.final.measures()]
+    if not names or not report.final.metrics:
+        return ""
+    criterion = Criterion.parse(report.best_by)
+    why = f"the code returns no {criterion.name}"
+    if criterion == Criterion():
+        why = "fedbus cannot tell whether more is better"
+    return f"no round is the best, because {why}; it returns {', '.join(names)}, so use --best-by max:NAME or min:NAME"
 
 
 def duration(seconds: float) -> str:

@@ -65,9 +65,16 @@ def test_the_model_is_that_of_the_others_although_the_outlier_was_added(strategy
 
 @pytest.mark.parametrize(
     "changes",
-    [{"max_update_norm": 1e4}, {"clip_to_median": 2}, {"strategy": "krum"}, {"attack": AttackSpec(kind="noise")}],
+    [
+        {"max_update_norm": 1e4},
+        {"clip_to_median": 2},
+        {"strategy": "krum"},
+        {"attack": AttackSpec(kind="noise")},
+        {"sites": ("u0", "u1", "u2", "u3", "u4")},
+        {"code_digest": "0" * 64},
+    ],
 )
-def test_runs_with_a_defence_or_an_attack_leave_nothing_out(changes: dict[str, Any]) -> None:
+def test_runs_with_a_defence_an_attack_sites_or_own_code_leave_nothing_out(changes: dict[str, Any]) -> None:
     round_ = Round(config(users=5).model_copy(update=changes), [*HONEST, HUGE])
     end = round_.read().decide(round_.stream.now)
     assert isinstance(end, RoundClosed)

@@ -61,3 +61,24 @@ def test_a_good_score_without_the_hardest_site_stops_nothing():
         scores = {"base": {"loss": 9}, "updated": {"loss": loss}, "users": SITES[loss == 1 :]}
         rule.fold(ModelEvaluated(run="a", round=number, model=REF.sha256, images=60, best_by="loss", **scores))
     assert rule.reason == "no gain in 2 rounds since round 4, whose loss is 6 on the held-out examples"
+
+
+def rule_after(*rounds):
+    """Return the rule of a run with the target 0.8, after rounds with these accuracies at these sites."""
+    rule = StopRule(CONFIG.model_copy(update={"stop_at": 0.8, "stop_after": None}))
+    for number, (accuracy, users) in enumerate(rounds):
+        scores = {"base": {"accuracy": rounds[0][0]}, "updated": {"accuracy": accuracy}, "users": users}
+        rule.fold(ModelEvaluated(run="a", round=number, model=REF.sha256, images=60, **scores))
+    return rule
+
+
+def test_a_target_is_not_reached_while_a_site_that_has_scored_is_away():
+    rule = rule_after((0.5, SITES), (0.86, SITES[1:]))
+    assert rule.reason == ""
+    assert rule.missed_target == "accuracy has reached the target of 0.8 only at some sites; the score leaves out bern"
+    assert rule_after((0.5, SITES), (0.86, SITES[1:]), (0.81, SITES)).reason.startswith("round 2 has reached")
+
+
+def test_the_reason_names_a_site_that_has_never_scored():
+    reason = rule_after((0.5, SITES[1:]), (0.86, SITES[1:])).reason
+    assert reason.endswith("accuracy is 0.86 on the held-out examples; the score leaves out bern")

@@ -1,0 +1,110 @@
+"""Count a classifier's outputs in histograms, and compute the AUC of several users from their histograms.
+
+All users have the same coarse bins. A model for a rare class can put all its outputs into one or two of them, which
+would say nothing about their order. So each user also halves its crowded bins, again and again. The AUC takes the
+examples of each part to be evenly spread over it, and is exact but for the order within a part.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import pairwise
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.schemas.real_users import BINS, MAX_HALVINGS, Bin, BinPart, ScoreSums
+
+_EDGES = np.sinh(np.linspace(-8, 8, BINS - 1)) / 8
+"""Limits of the bins, in log-odds above those of a guess. They are narrow near 0, where an untrained model is."""
+_BIN_WIDTH = 1 << MAX_HALVINGS
+"""The width of a bin, measured in its smallest parts."""
+FEW_EXAMPLES = 10
+"""A part with at most so many examples is not halved, because finer parts would tell the outputs of single ones."""
+ENOUGH_PARTS = 128
+"""A part with at most this fraction of the examples, as 1 in so many, changes the AUC by at most 0.004."""
+
+
+def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) -> tuple[list[Bin], list[BinPart]]:
+    """Return the filled bins of one class, and the filled parts of those that are crowded.
+
+    Args:
+        odds: the log-odds of the class for each example, less those of a guess.
+        is_own: whether each example belongs to the class.
+    """
+    indices = _EDGES.searchsorted(odds)
+    most = max(FEW_EXAMPLES, len(odds) // ENOUGH_PARTS)
+    bins, parts = list[Bin](), list[BinPart]()
+    for index in np.unique(indices).tolist():
+        is_inside = indices == index
+        bins.append((label, index, *_counts(is_own[is_inside])))
+        # The first and the last bin are endless, so they have no halves.
+        if np.count_nonzero(is_inside) > most and 0 < index < BINS - 1:
+            low, high = _EDGES[index - 1 : index + 1]
+            positions = (odds[is_inside] - low) / (high - low)
+            parts += [(label, index, *part) for part in _parts(positions, is_own[is_inside], most)]
+    return bins, parts
+
+
+def _counts(is_own: NDArray[np.bool_]) -> tuple[int, int]:
+    own = int(np.count_nonzero(is_own))
+    return own, len(is_own) - own
+
+
+def _parts(
+    positions: NDArray[np.float64], is_own: NDArray[np.bool_], most: int, part: int = 1
+) -> Iterator[tuple[int, int, int]]:
+    """Yield the number and the counts of each filled part of a part. Its ``positions`` are from 0 to 1."""
+    if len(positions) > most and _halvings(part) < MAX_HALVINGS:
+        is_upper = positions >= 0.5
+        yield from _parts(2 * positions[~is_upper], is_own[~is_upper], most, 2 * part)
+        yield from _parts(2 * positions[is_upper] - 1, is_own[is_upper], most, 2 * part + 1)
+    elif len(positions):
+        yield part, *_counts(is_own)
+
+
+def _halvings(part: int) -> int:
+    return part.bit_length() - 1
+
+
+class PooledHistograms:
+    """The histograms of several users. It computes with integers, so every machine gets the same bits."""
+
+    def __init__(self) -> None:
+        # For each class, the places at which the density of its own and of the other examples changes.
+        self._changes: dict[int, tuple[Counter[int], Counter[int]]] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._changes)
+
+    def add(self, sums: ScoreSums) -> None:
+        """Add the histograms of one user. The parts of a bin take its place."""
+        halved = {(label, index) for label, index, *_ in sums.parts_of_bins}
+        whole = [(label, index, 1, own, others) for label, index, own, others in sums.bins]
+        for part in (*sums.parts_of_bins, *(part for part in whole if part[:2] not in halved)):
+            self._add_part(*part)
+
+    def _add_part(self, label: int, index: int, part: int, own: int, others: int) -> None:
+        siblings = 1 << _halvings(part)
+        width = _BIN_WIDTH // siblings
+        start = index * _BIN_WIDTH + (part - siblings) * width
+        for changes, count in zip(self._changes.setdefault(label, (Counter(), Counter())), (own, others), strict=True):
+            changes[start] += count * siblings
+            changes[start + width] -= count * siblings
+
+    def auc(self, label: int) -> float | None:
+        """Return the AUC of a class against the rest, or None if either has no examples."""
+        own_changes, other_changes = self._changes.get(label, (Counter[int](), Counter[int]()))
+        own_density = other_density = own_below = others_below = 0
+        twice_ordered = 0
+        for start, end in pairwise(sorted(own_changes)):
+            own_density += own_changes[start]
+            other_density += other_changes[start]
+            own, others = own_density * (end - start), other_density * (end - start)
+            # Of the pairs within one stretch, half are in the right order.
+            twice_ordered += own * (2 * others_below + others)
+            own_below += own
+            others_below += others
+        pairs = own_below * others_below
+        return twice_ordered / (2 * pairs) if pairs else None

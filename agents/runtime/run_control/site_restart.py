@@ -1,0 +1,33 @@
+"""Say what does not continue when a run at sites starts from the model of an earlier run."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.data.wording import some_of
+
+
+def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
+    """Return a sentence for each thing that the sites do not take over. A run without sites has none."""
+    if not new.sites:
+        return []
+    sentences = [
+        "Only the model continues. Rounds count from 1 again, with the first learning rate, and the sites and the "
+        "strategy begin without their earlier state."
+    ]
+    if new.code_digest and (moved := _moved_ids(earlier.sites, new.sites)):
+        sentences.append(f"The partition-id of a Flower app changes: {some_of(moved)}.")
+    if new.code_digest and len(new.sites) != len(earlier.sites):
+        sentences.append(f"The num-partitions of a Flower app changes from {len(earlier.sites)} to {len(new.sites)}.")
+    if new.skip_alone and not earlier.skip_alone:
+        sentences.append("The sites train no model alone, because it would start from what they learned together.")
+    return sentences
+
+
+def _moved_ids(earlier: tuple[str, ...], new: tuple[str, ...]) -> list[str]:
+    """Describe each site whose place among the sorted names changes."""
+    earlier_ids = {site: index for index, site in enumerate(sorted(earlier))}
+    return [
+        f"{site} from {earlier_ids[site]} to {index}"
+        for index, site in enumerate(sorted(new))
+        if earlier_ids.get(site, index) != index
+    ]
