@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine
+import re
+import tomllib
+from collections.abc import Coroutine, Iterable
 from pathlib import Path
 from typing import Annotated, Any
 from urllib.parse import urlsplit
@@ -16,6 +18,7 @@ from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.own_code.source import FLOWER
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.agents.tools.cli.console import errors
 from fedbus.agents.tools.sites.learner import MIN_COUNT, SiteSetup
@@ -48,6 +51,10 @@ def join(
     python: Annotated[
         Path | None, typer.Option("--python", help="Interpreter for --code. It needs only numpy.")
     ] = None,
+    node_config: Annotated[
+        list[str] | None,
+        typer.Option("--node-config", metavar="NAME=VALUE", help="A value of context.node_config in a Flower app."),
+    ] = None,
     run: Annotated[str | None, typer.Option("--run", help="Take part only in this run, and end after it.")] = None,
     min_count: Annotated[
         int,
@@ -69,6 +76,8 @@ def join(
 
     if python and not code:
         raise typer.BadParameter("--python is the interpreter of --code")
+    if node_config and not (code or "").startswith(FLOWER):
+        raise typer.BadParameter("--node-config is for --code flower:FOLDER")
     address = None if show else _address(gateway, token.strip())
     demands = read_demands(helpers=helpers)
     policy = ClientPolicy(
@@ -76,7 +85,9 @@ def join(
     )
     _print_logs()
     check_crash_points()
-    setup = SiteSetup(data, held_out, tuple(without or ()), code, python, min_count, keep_scores)
+    setup = SiteSetup(
+        data, held_out, tuple(without or ()), code, python, min_count, keep_scores, read_node_config(node_config or ())
+    )
     summary = first_summary(setup)
     if address is None:
         typer.echo(summary or "Your own code reads the data, so the site sends no summary of them.")
@@ -90,6 +101,27 @@ def join(
     asyncio.run(
         _until_signal(serve_site(address, setup, out, open_learner, summary=summary, policy=policy, only_run=only_run))
     )
+
+
+def read_node_config(options: Iterable[str]) -> dict[str, bool | int | float | str]:
+    """Read the values of ``--node-config``. As in flower-supernode, one option can have several, between spaces."""
+    config: dict[str, bool | int | float | str] = {}
+    for option in options:
+        for pair in re.split(r"\s+(?=[\w.-]+=)", option.strip()):
+            name, equals, text = pair.partition("=")
+            if not (name and equals):
+                raise typer.BadParameter(f"--node-config takes NAME=VALUE, and not {pair!r}")
+            config[name] = _plain_value(text)
+    return config
+
+
+def _plain_value(text: str) -> bool | int | float | str:
+    """Read a number, a truth value or a quoted text as TOML does. Anything else is a text."""
+    try:
+        value = tomllib.loads(f"value = {text}")["value"]
+    except tomllib.TOMLDecodeError:
+        return text
+    return value if isinstance(value, bool | int | float | str) else text
 
 
 def _address(url: str, token: str) -> Address:

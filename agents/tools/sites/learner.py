@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.real_users import Problem, UserSums
+from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.code_manifest import CodeManifest
@@ -51,6 +51,8 @@ class SiteSetup:
         python: the interpreter of that code. By default, that of fedbus.
         min_count: fewest examples behind a number that it sends. Scores need twice as many, for their two halves.
         keeps_scores: whether it sends no scores at all.
+        node_config: values for ``context.node_config`` of a Flower app. An empty text removes a default.
+        secret: goes into every seed of its own code. A rehearsal has none.
     """
 
     data: Path
@@ -60,6 +62,8 @@ class SiteSetup:
     python: Path | None = None
     min_count: int = MIN_COUNT
     keeps_scores: bool = False
+    node_config: Mapping[str, bool | int | float | str] = field(default_factory=dict, hash=False)
+    secret: bytes = field(default=b"", repr=False)
 
 
 @dataclass(frozen=True)
@@ -100,6 +104,7 @@ class LocalTask:
         check: raises an error if the result is not needed any more. Slow work calls it at least every second.
         state: what the site's previous training returned. With ``spec.has_control``, it is raw float32.
         control: the server's control variate, unless it is all zeros.
+        is_alone: whether it is for the model that the site trains alone, which must not affect the run's model.
     """
 
     spec: TaskSpec
@@ -107,14 +112,16 @@ class LocalTask:
     check: Callable[[], None]
     state: bytes | None = None
     control: Vector | None = None
+    is_alone: bool = False
 
 
 class Trained(NamedTuple):
-    """The trained minus the given parameters, the number of examples, and the new state if there is one."""
+    """The trained minus the given parameters, the number of examples, and any new state and metrics."""
 
     delta: Vector
     examples: int
     state: bytes | None = None
+    metrics: ScoreSums | None = None
 
 
 class Learner(Protocol):
