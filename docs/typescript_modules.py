@@ -33,7 +33,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERI
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
-from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS, SiteState
+from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, SiteState
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
@@ -151,6 +151,7 @@ MODULES = {
             "BLANK_METRICS": ("Explains why a protected run shows fewer figures.", BLANK_METRICS),
             "LARGEST_LOSS": ("Replaces a loss that is not finite.", LARGEST_LOSS),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
+            "DOUBTS": ("Why a real user's scores may mean little.", DOUBTS),
             "NO_LAST_ROUND": ("The `rounds` of a run that goes on until it is cancelled.", NO_LAST_ROUND),
             "SURVIVED_FAILURES": ("Failures of a round that do not end a run with visitors.", SURVIVED_FAILURES),
             "EXCUSED": ("The `attempt` of the rejection that abandons the task of an absent user.", EXCUSED),

@@ -1,15 +1,14 @@
-"""Read a site's files before its label is known, and hold out a fixed fifth of them."""
+"""Read a site's files before its label is known, and divide them into training data and held-out data."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
-from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, load_dataset, read_manifest
@@ -19,51 +18,145 @@ from fedbus.data.findings import Finding
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.writing import ImageSource
-from fedbus.data.preparing.options import HELD_OUT_SHARE, SourceOptions
+from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.parts import Part
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use
-from fedbus.data.preparing.text_examples import LabelledTexts, hold_out_ends
+from fedbus.data.preparing.text_examples import LabelledTexts
+from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
+from fedbus.data.sites.split import (
+    FIFTH,
+    Rows,
+    divide_texts,
+    shuffled_positions,
+    sides_by_content,
+    sides_by_position,
+)
+from fedbus.data.sites.split_rule import Split
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.notation import Notation, find_notation
+from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table, object_column
 from fedbus.data.wording import Note
 
 SitePart = Table | list[ImageSource] | Examples | Texts
 """A table, which may have texts, image files, examples that are prepared already, or texts to continue."""
+_NO_EXAMPLE = 0
+"""The key that stands for a row of units among the positions of an earlier version."""
 
 
-class SiteSource(NamedTuple):
-    """A site's data, and its separate data for evaluation if it has any. Prepared data bring their findings."""
+@dataclass(frozen=True)
+class SiteSource:
+    """A site's data, and its separate data for evaluation if it has any.
+
+    Attributes:
+        findings: those that prepared data bring with them.
+        whole_table: the table with the columns that the site leaves out, from which an earlier run may take its keys.
+        has_unit_row: whether a row of units was removed from the top of the table. Earlier versions counted it.
+    """
 
     data: SitePart
     held_out: SitePart | None = None
-
     findings: tuple[Finding, ...] = ()
+    whole_table: Table | None = None
+    has_unit_row: bool = False
 
-    def rows(self) -> list[NDArray[np.int64]]:
-        """Return the shuffled indices in `data` for training and for evaluation. They depend only on its length."""
-        count = len(self.data)
-        if self.held_out is None and count < 5:
-            raise PreparationError(f"{count} examples are too few to hold out a fifth", hint="add more examples")
-        # Unlike numpy's permutations, the raw numbers are the same in each version of numpy.
-        order = np.argsort(np.random.PCG64(1).random_raw(count), kind="stable")
-        return np.split(order, [count - count // 5 if self.held_out is None else count])
+    @cached_property
+    def contents(self) -> Contents:
+        """The contents of the columns. Only a table has them."""
+        assert isinstance(self.data, Table)
+        return Contents(self.data, find_notation(self.data, self.data.columns))
+
+    def divided(self, split: Split) -> Division:
+        """Divide the data. Raise PreparationError if they are too few."""
+        if self.held_out is None and not isinstance(self.data, Mapping) and len(self.data) < FIFTH:
+            raise PreparationError(
+                f"{len(self.data)} examples are too few to hold out a fifth", hint="add more examples"
+            )
+        if isinstance(self.data, Table) and not split.columns:
+            split = split.model_copy(update={"columns": tuple(key_columns(self.contents))})
+        keys = self.keys_of(self.data, split)
+        if split.by_position and not split.first_keys:
+            skipped = [_NO_EXAMPLE] if self.has_unit_row else []
+            split = split.model_copy(update={"first_keys": (*skipped, *keys.tolist())})
+        return Division(self, split, keys)
+
+    def keys_of(self, part: SitePart, split: Split) -> Keys:
+        """Return the key of each example in a part, or of each running text."""
+        if isinstance(part, Mapping):
+            return text_keys(part.values())
+        if isinstance(part, Examples):
+            return value_keys(part.values)
+        if isinstance(part, list):
+            return image_keys(part)
+        table = self.whole_table if part is self.data and self.whole_table else part
+        wanted = {folded(name) for name in split.columns}
+        names = [name for name in table.columns if folded(name) in wanted]
+        # An array that the site leaves out may have another length than the table.
+        table = table.with_columns({name: table.columns[name] for name in names or part.columns})
+        return row_keys(Contents(table, self.contents.notation), table.columns)
+
+
+@dataclass(frozen=True)
+class Division:
+    """A site's data with the side of each example. ``split`` has all that is needed to divide them alike again."""
+
+    source: SiteSource
+    split: Split
+    keys: Keys
+
+    def rows(self) -> tuple[Rows, Rows]:
+        """Return the indices in the data for training and for evaluation, both shuffled."""
+        if self.source.held_out is None:
+            if self.split.by_position:
+                return sides_by_position(self.keys, self.split.first_keys)
+            return sides_by_content(self.keys)
+        if self.split.by_position:
+            return shuffled_positions(len(self.keys)), np.empty(0, np.int64)
+        return np.argsort(self.keys, kind="stable"), np.empty(0, np.int64)
 
     def parts(self) -> list[SitePart]:
-        """Return the data for training and those for evaluation."""
-        data = self.data
+        """Return the data for training, and those for evaluation unless there are none."""
+        data = self.source.data
+        held_out = self.source.held_out
         if isinstance(data, Mapping):
-            return [*hold_out_ends(data, HELD_OUT_SHARE)] if self.held_out is None else [data, self.held_out]
-        training, fifth = ([data[at] for at in it] if isinstance(data, list) else data.at(it) for it in self.rows())
-        return [training, fifth if self.held_out is None else self.held_out]
+            return [*divide_texts(data, self.split)] if held_out is None else [data, held_out]
+        parts = [_at(data, rows) for rows in self.rows() if len(rows)]
+        return parts if held_out is None else [*parts, held_out]
+
+    def fingerprint(self) -> int:
+        """Return a number that changes with the examples, but not with their order or their notation."""
+        source = self.source
+        fingerprints = [np.sort(self.keys + _label_keys(source.data)).tobytes()]
+        if source.held_out is not None:
+            keys = source.keys_of(source.held_out, self.split)
+            fingerprints.append(np.sort(keys + _label_keys(source.held_out)).tobytes())
+        return key_of(b" ".join(fingerprints))
+
+
+def _at(data: Table | list[ImageSource] | Examples, rows: Rows) -> SitePart:
+    if isinstance(data, list):
+        return [data[row] for row in rows]
+    return data.at(rows)
+
+
+def _label_keys(part: SitePart) -> Keys:
+    """Return the keys of labels that are not part of the examples' own keys."""
+    if isinstance(part, Table | Mapping):
+        return np.zeros(1, np.uint64)
+    entries = part if isinstance(part, list) else part.entries
+    return text_keys(entry.label or "" for entry in entries)
 
 
 @contextmanager
 def open_source(data: Path, held_out: Path | None, without: Sequence[str], note: Note) -> Iterator[SiteSource]:
     """Read what `fedbus data prepare` reads or writes, without some columns. Raise as `read_sources` does."""
     if (data / USERS / MANIFEST_NAME).is_file():
-        data, held_out = data / USERS, held_out or data / HELD_OUT
-    options, parts = SourceOptions(without=without), list[Part]()
+        held_out = held_out or data / HELD_OUT
+        data = data / USERS
+    options = SourceOptions(without=without)
     with ExitStack() as stack:
+        parts: list[Part] = []
         for path in filter(None, (data, held_out)):
             if is_archive(path):
                 path = unpack(path, stack.enter_context(temporary_folder("unpacked"))).content
@@ -72,20 +165,59 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
                 parts.append(_prepared(path))
             else:
                 parts += read_sources(path, None, options, has_schema=True, own_parts=held_out is None, note=note)
-        if isinstance(parts[0], Table):
-            # A misspelt name must not leave its column in the summary.
-            for name in without:
-                parts[0].column(name, "--without")
-        findings = read_manifest(data / MANIFEST_NAME).findings if (data / MANIFEST_NAME).is_file() else ()
-        first, *others = (_site_part(part, without, note) for part in parts)
-        yield SiteSource(first, others[0] if others else None, findings)
+        source = _source_of(parts, without, note)
+        if (data / MANIFEST_NAME).is_file():
+            source = replace(source, findings=read_manifest(data / MANIFEST_NAME).findings)
+        yield source
+
+
+def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> SiteSource:
+    first, *others = (_without_unit_row(part, note) for part in parts)
+    whole_table = first if isinstance(first, Table) else None
+    # A misspelt name must not leave its column in the summary.
+    if whole_table is not None:
+        for name in without:
+            whole_table.column(name, "--without")
+    return SiteSource(
+        _site_part(first, without, note),
+        _site_part(others[0], without, note) if others else None,
+        whole_table=whole_table if without else None,
+        has_unit_row=first is not parts[0],
+    )
+
+
+def _without_unit_row(part: Part, note: Note) -> Part:
+    """Remove a first row that has words where the others have numbers, such as `1,years,mg/dl,0/1`.
+
+    The readers skip such a row only if it has no number at all. `fedbus data prepare` skips it for its gaps, which a
+    site would fill.
+    """
+    if not isinstance(part, Table) or len(part) <= FIFTH:
+        return part
+    words = numbers = 0
+    notation = Notation()
+    with suppress(QuestionError):
+        notation = find_notation(part, part.columns)
+    contents = Contents(part, notation)
+    for name, cells in part.columns.items():
+        if len(cells) != len(part) or (content := contents[name]).kind not in ("number", "date"):
+            continue
+        if content.unreadable == 1 and content.example[0] == 0:
+            words += 1
+        elif not np.isnan(content.numbers[0]).all():
+            numbers += 1
+    # A running number and a label may be filled in any row.
+    if words < max(2, numbers):
+        return part
+    note(f"{part.row(0)} has the units of the columns and was skipped")
+    return part.at(np.arange(1, len(part)))
 
 
 def _prepared(folder: Path) -> Examples:
     dataset = load_dataset(folder)
-    about = dataset.manifest
-    examples = Examples(dataset.examples, about.images, about.classes, vocabulary=about.form.vocabulary)
-    return replace(examples, scaling=about.scaling, table=about.table)
+    manifest = dataset.manifest
+    examples = Examples(dataset.examples, manifest.images, manifest.classes, vocabulary=manifest.form.vocabulary)
+    return replace(examples, scaling=manifest.scaling, table=manifest.table)
 
 
 def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
@@ -95,10 +227,12 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
     if not isinstance(part, Table):
         return part
     kept = {name: cells for name, cells in part.columns.items() if name not in (*without, part.user)}
-    table, path = replace(part.with_columns(kept), user=None, numbered=False, notes=()), Path(part.source)
+    table = replace(part.with_columns(kept), user=None, numbered=False, notes=())
     table.check_lengths([*kept])
+    path = Path(part.source)
+    folder = path if path.is_dir() else path.parent
     with suppress(QuestionError):
-        use = find_use(table, SourceOptions(), path if path.is_dir() else path.parent, note=lambda sentence: None)
+        use = find_use(table, SourceOptions(), folder, note=lambda sentence: None)
         if use.kind in ("pixels", "encoded", "files"):
             return _site_part(read_sources(table, None, SourceOptions(), note=note)[0], (), note)
     return table

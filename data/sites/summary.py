@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Annotated, Any, Literal
 
 import numpy as np
@@ -13,14 +12,18 @@ from pydantic import FailFast, Field
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, ClassName, Frozen
 from fedbus.data.errors import TableError
+from fedbus.data.examples import Examples
 from fedbus.data.image_format import ImageFormat, as_size
-from fedbus.data.images.writing import oblong_format, photo_format
+from fedbus.data.images.writing import ImageSource, oblong_format, photo_format
 from fedbus.data.preparing.table_use import TEXT_COLUMN
+from fedbus.data.sites.column_kinds import is_free_text, is_id_column
 from fedbus.data.sites.source import SiteSource
-from fedbus.data.tables.content import PERSON_COLUMN, Content, Contents, has_sentences, is_id, is_row_number, may_be_id
+from fedbus.data.sites.split import Rows
+from fedbus.data.sites.split_rule import Split
+from fedbus.data.tables.content import Content, Contents, has_sentences
 from fedbus.data.tables.label import is_quantity, usual_label
 from fedbus.data.tables.marks import NONE
-from fedbus.data.tables.notation import Decimal, find_notation, has_unit, is_date, numbers_in
+from fedbus.data.tables.notation import Decimal, has_unit, is_date, numbers_in
 from fedbus.data.tables.spellings import plain_label
 from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.tokens import open_tokenizer, usual_length
@@ -28,7 +31,8 @@ from fedbus.data.wording import quoted
 
 FEW_VALUES = 20
 """Most distinct numbers in a column whose frequent values are listed, because they may be classes."""
-_NAME_COLUMN = re.compile(r"(?i)(first|last|sur|full|family|given)?[\W_]*name|e-?mail|mrn|ssn")
+_MAX_NAME = 200
+"""Most characters in the name of a column, or in a unit."""
 Count = Annotated[int, Field(ge=0, le=10**12)]
 Sum = Annotated[float, Field(ge=-1e90, le=1e90)]
 Tokens = Annotated[int, Field(ge=1, le=65_536)]
@@ -48,9 +52,9 @@ class ColumnSummary(Frozen):
     `frequent` has the rows of each frequent value, or is None if the values are no categories.
     """
 
-    name: Annotated[str, Field(max_length=200)]
+    name: Annotated[str, Field(max_length=_MAX_NAME)]
     type: Literal["number", "date", "yes-no", "words", "text", "id"]
-    unit: Annotated[str, Field(max_length=200)] = ""
+    unit: Annotated[str, Field(max_length=_MAX_NAME)] = ""
     count: Count = 0
     gaps: Count = 0
     sums: Annotated[tuple[Sums, ...], FailFast()] = ()
@@ -71,31 +75,48 @@ class Summary(Frozen):
     columns: Annotated[tuple[ColumnSummary, ...], FailFast()] = ()
 
 
-def summarise(source: SiteSource, min_count: int) -> Summary:
-    """Return the summary of the training data. Raise TableError if the names of a table's columns may be a row."""
-    data, common = source.data, dict[str, Any](version=1, min_count=min_count)
+def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ()) -> Summary:
+    """Return the summary of the training data. It describes a column of ids only if that is `allowed`.
+
+    Raises TableError if the names of a table's columns may be a row.
+    """
+    data = source.data
     if isinstance(data, Mapping):
-        return Summary(data="running text", **common)
-    rows = source.rows()[0]
-    common["training_examples"] = len(rows)
+        return Summary(version=1, data="running text", min_count=min_count)
+    rows, _ = source.divided(Split()).rows()
     if isinstance(data, Table):
-        _check_header(data)
-        contents = Contents(data, find_notation(data, data.columns))
-        columns = tuple(_column(data, name, contents[name], rows, min_count) for name in data.columns)
-        return Summary(data="table", columns=columns, **contents.notation._asdict(), **common)
+        fields = _table_fields(source.contents, rows, min_count, allowed)
+    else:
+        fields = _example_fields(data, rows, min_count)
+    return Summary(version=1, min_count=min_count, training_examples=len(rows), **fields)
+
+
+def _table_fields(contents: Contents, rows: Rows, min_count: int, allowed: Collection[str]) -> dict[str, Any]:
+    _check_header(contents.table)
+    columns = []
+    for name in contents:
+        if is_id_column(name, contents) and name not in allowed:
+            columns.append(ColumnSummary(name=name, type="id"))
+        else:
+            columns.append(_column(contents, name, rows, min_count))
+    return {"data": "table", "columns": tuple(columns), **contents.notation._asdict()}
+
+
+def _example_fields(data: list[ImageSource] | Examples, rows: Rows, min_count: int) -> dict[str, Any]:
+    """Describe image files, or examples that are prepared already."""
     entries = data if isinstance(data, list) else data.entries
     counts = Counter(filter(None, (entries[row].label for row in rows.tolist())))
     label = ColumnSummary(name="label", type="words", count=counts.total(), frequent=_frequent(counts, min_count))
     if isinstance(data, list):
-        return Summary(data="images", image=oblong_format(data) or photo_format(data), columns=(label,), **common)
+        return {"data": "images", "image": oblong_format(data) or photo_format(data), "columns": (label,)}
     form, shape, vocabulary = data.form
     if form == "images":
         image = ImageFormat.model_validate({"size": as_size(*shape[:2]), "channels": shape[2]})
-        return Summary(data="images", image=image, columns=(label,), **common)
+        return {"data": "images", "image": image, "columns": (label,)}
     if vocabulary:
         text = ColumnSummary(name=TEXT_COLUMN, type="text", count=len(rows), usual_length=shape[0])
-        return Summary(data="table", columns=(text, label), **common)
-    return Summary(data="running text" if form == "tokens" else "prepared table", **common)
+        return {"data": "table", "columns": (text, label)}
+    return {"data": "running text" if form == "tokens" else "prepared table"}
 
 
 def _check_header(table: Table) -> None:
@@ -103,67 +124,91 @@ def _check_header(table: Table) -> None:
     numbers = numbers_in([*table.columns], ".")
     steps = np.diff(numbers[~np.isnan(numbers)])
     are_numbered = len(steps) > 1 and bool(np.all(steps == steps[0]))
-    doubtful = [
-        name
-        for name in table.columns
-        if not (are_numbered or any(map(str.isalpha, name)))
-        or any((name.lower() in NONE, is_date(name), has_unit(name)))
-        or (isinstance(cells := table.cells(name), Cells) and name in cells.values)
-        or (name.count(" ") > 4 and has_sentences(cells))
-    ]
-    if (long := [name for name in table.columns if len(name) > 200]) or 3 * len(doubtful) > len(table.columns):
+    doubtful = [name for name in table.columns if _looks_like_cell(name, table, are_numbered=are_numbered)]
+    too_long = [name for name in table.columns if len(name) > _MAX_NAME]
+    if too_long or len(doubtful) > len(table.columns) / 3:
         raise TableError(
-            f"the first row of {table.source} has {quoted((long or doubtful)[0])}, so it may be data and no header",
+            f"the first row of {table.source} has {quoted((too_long or doubtful)[0])}, so it may be data and no header",
             hint="give each column a short name in the first row; these names leave the site",
         )
 
 
-def _column(table: Table, name: str, content: Content, rows: NDArray[np.int64], min_count: int) -> ColumnSummary:
+def _looks_like_cell(name: str, table: Table, *, are_numbered: bool) -> bool:
+    if not are_numbered and not any(map(str.isalpha, name)):
+        return True
+    if name.lower() in NONE or is_date(name) or has_unit(name):
+        return True
+    cells = table.cells(name)
+    if isinstance(cells, Cells) and name in cells.values:
+        return True
+    is_sentence = name.count(" ") > 4
+    return is_sentence and has_sentences(cells)
+
+
+def _column(contents: Contents, name: str, rows: Rows, min_count: int) -> ColumnSummary:
     """Describe these rows of a column. Its type follows from all rows."""
-    cells, is_words = table.cells(name), content.kind == "words"
-    is_text = is_words and (name == TEXT_COLUMN or has_sentences(cells))
-    has_persons = (PERSON_COLUMN.fullmatch(name) or _NAME_COLUMN.fullmatch(name)) and not is_text
-    if (
-        has_persons
-        or name in table.nameless
-        or is_id(name, content)
-        or may_be_id(name, content)
-        or is_row_number(content)
-    ):
-        return ColumnSummary(name=name, type="id")
-    numbers = (
-        content.cells.spread(np.arange(content.distinct, dtype=float))
-        if is_words and content.cells
-        else content.numbers
-    )
-    numbers = numbers[rows].astype(np.float64).reshape(len(rows), -1)
+    content = contents[name]
+    is_text = is_free_text(name, content)
+    numbers = _as_numbers(content)[rows].astype(np.float64).reshape(len(rows), -1)
     count = int(np.count_nonzero(~np.isnan(numbers).all(axis=1)))
-    found = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=len(rows) - count)
+    fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=len(rows) - count)
     if count < min_count:
-        return ColumnSummary(**found)
+        return ColumnSummary(**fields)
     if is_text:
-        return ColumnSummary(**found, usual_length=usual_length(table.at(rows).texts(name, ""), open_tokenizer()))
-    may_be_classes = (
-        2 * content.distinct <= content.filled if is_words else usual_label([name]) and not is_quantity(content)
-    )
-    if content.kind != "date" and numbers.shape[1] == 1 and (may_be_classes or content.distinct <= FEW_VALUES):
-        values, first, counts = np.unique(numbers, return_index=True, return_counts=True)
-        words, is_filled = Counter[str](), ~np.isnan(values)
-        for row, times in zip(rows[first[is_filled]], counts[is_filled].tolist(), strict=True):
-            cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else cells[row].item()
-            words[as_text(cell) or "" if is_words else plain_label(as_text(cell) or "")] += times
-        found["frequent"] = _frequent(words, min_count)
-    if not is_words:
-        found["sums"] = tuple(_sums(each, min_count, are_listed="frequent" in found) for each in numbers.T)
-    return ColumnSummary(**found, **({"unit": content.unit} if content.unit else {}))
+        texts = contents.table.at(rows).texts(name, "")
+        return ColumnSummary(**fields, usual_length=usual_length(texts, open_tokenizer()))
+    is_listed = numbers.shape[1] == 1 and _may_be_categories(name, content)
+    if is_listed:
+        fields["frequent"] = _frequent(_count_words(contents, name, rows, numbers), min_count)
+    if content.kind != "words":
+        fields["sums"] = tuple(_sums(position, min_count, are_listed=is_listed) for position in numbers.T)
+    if content.unit:
+        fields["unit"] = content.unit
+    return ColumnSummary(**fields)
+
+
+def _as_numbers(content: Content) -> NDArray[Any]:
+    """Return the number in each row, or the index of its word. Gaps are NaN."""
+    if content.kind == "words" and content.cells:
+        return content.cells.spread(np.arange(content.distinct, dtype=float))
+    return content.numbers
+
+
+def _may_be_categories(name: str, content: Content) -> bool:
+    if content.kind == "date":
+        return False
+    if content.distinct <= FEW_VALUES:
+        return True
+    if content.kind == "words":
+        return content.distinct <= content.filled / 2
+    return usual_label([name]) is not None and not is_quantity(content)
+
+
+def _count_words(contents: Contents, name: str, rows: Rows, numbers: NDArray[np.float64]) -> Counter[str]:
+    """Count the values of these rows, each under one of its spellings."""
+    cells = contents.table.cells(name)
+    values, first_indices, counts = np.unique(numbers, return_index=True, return_counts=True)
+    is_filled = ~np.isnan(values)
+    words = Counter[str]()
+    for row, count in zip(rows[first_indices[is_filled]], counts[is_filled].tolist(), strict=True):
+        cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else cells[row].item()
+        word = as_text(cell) or ""
+        if contents[name].kind != "words":
+            word = plain_label(word)
+        words[word] += count
+    return words
 
 
 def _frequent(counts: Counter[str], min_count: int) -> dict[str, int]:
     """Return the frequent values, sorted by name, so that their order tells nothing about single rows."""
-    common = counts.most_common(MAX_CLASSES)
-    frequent = {word: count for word, count in common if count >= min_count and 0 < len(word) <= MAX_CLASS_NAME}
+    frequent = {}
+    for word, count in counts.most_common(MAX_CLASSES):
+        if count >= min_count and 0 < len(word) <= MAX_CLASS_NAME:
+            frequent[word] = count
     if frequent:
-        frequent[next(iter(frequent))] -= _padding(counts.total() - sum(frequent.values()), min_count)
+        most_frequent = next(iter(frequent))
+        rare = counts.total() - sum(frequent.values())
+        frequent[most_frequent] -= _padding(rare, min_count)
     return dict(sorted(frequent.items()))
 
 
@@ -178,12 +223,17 @@ def _padding(rare: int, min_count: int) -> int:
 def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> Sums:
     """Add up numbers. Leave out a few rare ones among frequent ones, since a subtraction would reveal them."""
     values, counts = np.unique(numbers[~np.isnan(numbers)], return_counts=True)
-    known = counts >= (min_count if are_listed else counts.max(initial=2))
-    if (rare := int(counts[~known].sum())) < min_count:
-        values, counts = values[known], counts[known]
+    # The coordinator knows the listed values, and can guess the most frequent one of a column that lists none.
+    fewest_known = min_count if are_listed else counts.max(initial=2)
+    is_known = counts >= fewest_known
+    rare = int(counts[~is_known].sum())
+    if rare < min_count:
+        values = values[is_known]
+        counts = counts[is_known]
         if len(counts):
             counts[counts.argmax()] -= _padding(rare, min_count)
     elif 0 < counts.sum() - counts.max() < min(3, min_count):
+        # The sum and the sum of squares would determine the one or two other numbers.
         return Sums()
     if counts.sum() < min_count:
         return Sums()

@@ -17,7 +17,16 @@ from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
-from fedbus.agents.core.schemas.real_users import MAX_SITES, PROBLEMS, ColumnName, Problem, SiteState, UserSums
+from fedbus.agents.core.schemas.real_users import (
+    DOUBTS,
+    MAX_SITES,
+    PROBLEMS,
+    ColumnName,
+    Doubt,
+    Problem,
+    SiteState,
+    UserSums,
+)
 from fedbus.agents.core.schemas.results import (
     LARGEST_LOSS,
     Count,
@@ -188,6 +197,9 @@ class UserJoined(Payload):
     held_out: Count | None = optional(None, "the same for its held-out examples")
     problem: Problem | None = optional(None, "why it does not take part, until its next answer")
     column: ColumnName = optional("", "the column of the run's schema that has the problem")
+    doubts: Annotated[tuple[Doubt, ...], Field(max_length=len(DOUBTS))] = optional(
+        (), "why its scores may mean little, as codes that tell nothing of its data's content"
+    )
 
     @property
     def reason(self) -> str:

@@ -72,6 +72,17 @@ PROBLEMS: dict[Problem, str] = {
     "no_evaluate": "its code has no function evaluate",
 }
 """Why a real user does not train, or sends no scores. Each sentence follows the user's name and a colon."""
+Doubt = Literal["changed_data", "no_full_class", "persons", "copies", "time", "leak", "other_finding"]
+DOUBTS: dict[Doubt, str] = {
+    "changed_data": "its data have changed during the run, so the scores of its rounds may not be comparable",
+    "no_full_class": "it has too few examples of each class for its --min-count, so its updates are empty",
+    "persons": "the same persons are in its training data and its held-out data, so its scores may be too high",
+    "copies": "its held-out data have copies of training examples, so its scores may be too high",
+    "time": "its held-out examples lie between training examples in time, so its scores may be too high",
+    "leak": "an input gives the label away in its data, so its scores may be too high; its own log names the input",
+    "other_finding": "the check of its data has found a reason to doubt its scores, which its own log shows",
+}
+"""Why a real user's scores may mean little. Each sentence follows the user's name and a colon."""
 ColumnName = Annotated[str, StringConstraints(max_length=200)]
 
 

@@ -45,6 +45,10 @@ def join(
     without: Annotated[
         list[str] | None, typer.Option("--without", metavar="COLUMN", help="Neither describe nor train on this column.")
     ] = None,
+    allow: Annotated[
+        list[str] | None,
+        typer.Option("--allow", metavar="COLUMN", help="Use this column although it looks like ids or free text."),
+    ] = None,
     code: Annotated[
         str | None, typer.Option("--code", help="Train only with this Python file, or flower:FOLDER.")
     ] = None,
@@ -58,7 +62,11 @@ def join(
     run: Annotated[str | None, typer.Option("--run", help="Take part only in this run, and end after it.")] = None,
     min_count: Annotated[
         int,
-        typer.Option("--min-count", min=1, help="Fewest examples behind a sum or category. Scores need twice as many."),
+        typer.Option(
+            "--min-count",
+            min=1,
+            help="Fewest examples behind a sum, or a value or class in training. Scores need twice as many.",
+        ),
     ] = MIN_COUNT,
     keep_scores: Annotated[bool, typer.Option("--keep-scores", help="Send no scores, and only print them.")] = False,
     helpers: Annotated[
@@ -86,7 +94,15 @@ def join(
     _print_logs()
     check_crash_points()
     setup = SiteSetup(
-        data, held_out, tuple(without or ()), code, python, min_count, keep_scores, read_node_config(node_config or ())
+        data,
+        held_out,
+        without=tuple(without or ()),
+        code=code,
+        python=python,
+        min_count=min_count,
+        keeps_scores=keep_scores,
+        node_config=read_node_config(node_config or ()),
+        allowed=tuple(allow or ()),
     )
     summary = first_summary(setup)
     if address is None:

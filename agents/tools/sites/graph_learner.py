@@ -10,7 +10,6 @@ import numpy as np
 
 from fedbus.agents.core.learning.encodings import decode_state, encode_state
 from fedbus.agents.core.learning.local_method import UserVectors, personal_parameters
-from fedbus.agents.core.learning.scores import halves_of
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
@@ -18,7 +17,7 @@ from fedbus.agents.core.schemas.real_users import Problem, UserSums
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.tools.sites.learner import LocalTask, SiteRun, SiteSetup, Trained, Vector
-from fedbus.agents.tools.sites.site_data import read_examples
+from fedbus.agents.tools.sites.site_data import read_site_examples
 from fedbus.artifacts.manifest import ArtifactManifest
 
 
@@ -26,7 +25,8 @@ class GraphLearner:
     """A ``Learner`` that needs no code. ``examples`` are those for training and the held-out ones."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
-        self.examples = training, held_out = read_examples(setup, run)
+        training, held_out, self._halves, self._has_full_class = read_site_examples(setup, run)
+        self.examples = training, held_out
         manifest = run.manifest
         assert isinstance(manifest, ArtifactManifest)
         assert training.labels is not None
@@ -45,7 +45,10 @@ class GraphLearner:
             self._engine.features(self._type.inputs(example[None]))
 
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
-        """Train on all training examples."""
+        """Train on all training examples. Return an empty update if it would describe too few of them."""
+        if not self._has_full_class:
+            nothing = np.zeros(len(parameters), np.float32)
+            return Trained(nothing, self.sizes[0], encode_state(nothing) if task.spec.has_control else None)
         spec, end = task.spec, time.monotonic() + (task.spec.time_limit_s or math.inf)
         # This task is never published, so the event's limit on the number of labels does not apply.
         own = TaskAssigned.model_construct(
@@ -67,10 +70,10 @@ class GraphLearner:
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
         """Return the sums of both halves of the held-out examples."""
         labels = self._scorer.labels
-        if (halves := halves_of(len(labels), fewest=2)) is None:
+        if self._halves is None:
             return "too_few"
         outputs = self._scorer.outputs_now(np.array(parameters), task.check)
-        return UserSums(parts=tuple(self._type.sums(outputs[half], labels[half]) for half in halves))
+        return UserSums(parts=tuple(self._type.sums(outputs[half], labels[half]) for half in self._halves))
 
     def save(self, parameters: Vector, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""

@@ -49,10 +49,12 @@ class SiteSetup:
         without: columns that it neither describes nor trains on.
         code: its own code: a Python file, or ``flower:FOLDER``.
         python: the interpreter of that code. By default, that of fedbus.
-        min_count: fewest examples behind a number that it sends. Scores need twice as many, for their two halves.
+        min_count: fewest examples behind a number that it sends, or a value that it trains on. Scores need twice as
+            many, for their two halves.
         keeps_scores: whether it sends no scores at all.
         node_config: values for ``context.node_config`` of a Flower app. An empty text removes a default.
         secret: goes into every seed of its own code. A rehearsal has none.
+        allowed: columns that it describes and trains on although they look like ids or free text.
     """
 
     data: Path
@@ -64,6 +66,7 @@ class SiteSetup:
     keeps_scores: bool = False
     node_config: Mapping[str, bool | int | float | str] = field(default_factory=dict, hash=False)
     secret: bytes = field(default=b"", repr=False)
+    allowed: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -74,6 +77,7 @@ class SiteRun:
         folder: a private folder for this site and run. It survives a restart, and is deleted after the run.
         file_of: returns a local file with an object of the run. It can wait for a download.
         check: raises an error if the site stops. Slow work calls it at least every second.
+        split_file: records how the site divides its examples, also for later runs. A simulated site has none.
     """
 
     site: str
@@ -83,6 +87,7 @@ class SiteRun:
     folder: Path
     file_of: Callable[[Ref], Path]
     check: Callable[[], None] = lambda: None
+    split_file: Path | None = None
 
     @property
     def own_schema(self) -> Path:

@@ -58,7 +58,9 @@ def photos(name: str, *colours: str) -> SiteSetup:
     for colour in colours:
         Path(name, colour).mkdir(parents=True)
         for number in range(20):
-            Image.new("RGB", (12 + number % 3, 12), colour).save(f"{name}/{colour}/Zebulon-{number}.png")
+            image = Image.new("RGB", (12 + number % 3, 12), colour)
+            image.putpixel((6, 6), (number, number, number))
+            image.save(f"{name}/{colour}/Zebulon-{number}.png")
     return SiteSetup(Path(name))
 
 
@@ -72,6 +74,10 @@ def code_run() -> SiteRun:
     dataset = RunDataset(users=(UserShard(user="lyon", shard=None),), held_out=None, **dataset_fields(SCHEMA))
     manifest = CodeManifest(name="study", trainable=(), trainable_count=1, files={})
     return SiteRun("lyon", run_started(config()), dataset, manifest, Path(), lambda ref: Path())
+
+
+def count_examples(setup: SiteSetup) -> int:
+    return sum(len(part.labels) for part in read_examples(setup, code_run()))
 
 
 def learner_of(
@@ -132,7 +138,7 @@ def test_the_summary_describes_exactly_the_rows_that_are_not_held_out() -> None:
     sites = [site("lyon", patients()), site("oslo", patients(1, 333))]
     agree(*sites)
     values = np.concatenate([read_examples(each, code_run())[0].examples[:, :2] for each in sites])
-    assert len(values) == 160 + 267
+    assert len(values) == sum(json.loads(summary_of(each))["training_examples"] for each in sites) < 533
     assert [*values.mean(axis=0), *values.std(axis=0)] == pytest.approx([0, 0, 1, 1], abs=1e-5)
 
 
@@ -197,7 +203,7 @@ def test_a_column_that_is_left_out_is_neither_misspelt_nor_trained_on() -> None:
         ({"chol": patients().chol.astype(str) + " mmol/l"}, "mmol/l at bern; mg/dl at lyon", "other_unit"),
         ({"chol": ["high", "low"] * 100}, "words at bern; number at lyon", "unreadable_column"),
         ({"ill": [0, 2] * 100}, "only bern names the class '2'", "unknown_class"),
-        ({"ill": [0, 1] * 97 + [2] * 6}, "bern does not name the class", "unknown_class"),
+        ({"ill": [0, 1] * 97 + [2] * 6}, "bern does not name the class", None),
     ],
 )
 def test_conflicts_are_named_at_the_coordinator_and_at_the_site(
@@ -208,7 +214,7 @@ def test_conflicts_are_named_at_the_coordinator_and_at_the_site(
     assert conflict in "\n".join(agree(lyon, bern))
     agree(lyon)
     if problem is None:
-        assert len(read_examples(bern, code_run())[0].labels) == 160
+        assert count_examples(bern) == 200
         return
     with pytest.raises(SiteProblemError) as refused:
         read_examples(bern, code_run())
@@ -228,8 +234,8 @@ def test_a_site_with_another_unit_stays_out_of_the_scaling_and_must_convert(fact
     with pytest.raises(SiteProblemError) as refused:
         read_examples(bern, code_run())
     assert (refused.value.problem, refused.value.column) == ("other_unit", "chol")
-    assert len(read_examples(usual[0], code_run())[0].labels) == 160
-    assert len(read_examples(site("bern", rows), code_run())[0].labels) == 0.8 * count
+    assert count_examples(usual[0]) == 200
+    assert count_examples(site("bern", rows)) == count
 
 
 def test_held_out_rows_in_another_unit_are_refused_until_the_schema_allows_them() -> None:
@@ -330,7 +336,8 @@ def test_a_site_with_200000_rows_trains_an_own_model_on_all_that_it_does_not_hol
     assert built.exit_code == 0, built.output
     learner, base, task = learner_of(lyon, Path("own"), batch_size=256, epochs=1, has_control=True)
     first = learner.train(base, task)
-    assert (first.examples, *learner.sizes) == (160_000, 160_000, 40_000)
+    assert (first.examples, sum(learner.sizes)) == (learner.sizes[0], 200_000)
+    assert learner.sizes[1] == pytest.approx(40_000, abs=600)
     assert loss_ratio(learner, base, task) < 0.5
     np.testing.assert_array_equal(learner.train(base, task).delta, first.delta)
     assert not np.allclose(learner.train(base, replace(task, state=first.state)).delta, first.delta)
@@ -344,7 +351,7 @@ def test_photos_work_when_a_site_lacks_a_class() -> None:
     assert b"Zebulon" not in summary_of(lyon)
     assert agree(lyon, oslo, label=None) == ["only lyon names the class 'blue'"]
     training, _ = read_examples(oslo, code_run())
-    assert training.examples.shape == (32, 12, 12, 3)
+    assert training.examples.shape[1:] == (12, 12, 3)
     np.testing.assert_array_equal(training.labels, 2 - training.examples[:, 0, 0].argmax(axis=1))
     assert loss_ratio(*learner_of(oslo)) < 0.2
     with pytest.raises(SiteProblemError, match="has the class 'pink'"):

@@ -1,0 +1,78 @@
+"""Find the codes with which a site warns the coordinator about its scores. They tell nothing of its data's content."""
+
+from __future__ import annotations
+
+import hashlib
+
+from fedbus.agents.core.schemas.real_users import Doubt
+from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.schemas.values import Frozen
+
+_READING = "own-reading.json"
+_FIRST_DATA = "own-first-data.txt"
+_CHANGED = "changed"
+"""Replaces the first fingerprint, because rounds with other data stay in the run even if the change is undone."""
+_DOUBT_BY_FINDING: dict[str, Doubt] = {
+    "persons": "persons",
+    "users": "persons",
+    "copies": "copies",
+    "time": "time",
+    "leak": "leak",
+}
+
+
+class Reading(Frozen):
+    """What fedbus found when it last read a site's data for a run. It stays in the run's folder.
+
+    Attributes:
+        fingerprint: a number that changes with the examples.
+        findings: the kinds of the findings that make scores doubtful.
+        trains: whether the site has enough examples of a class to train.
+    """
+
+    fingerprint: int
+    findings: tuple[str, ...]
+    trains: bool
+
+    def write(self, run: SiteRun) -> None:
+        """Replace the earlier reading."""
+        write_atomically(run.folder / _READING, self.model_dump_json().encode())
+
+
+def doubts_of(setup: SiteSetup, run: SiteRun) -> tuple[Doubt, ...]:
+    """Return the doubts about a site that has just read its data for a run."""
+    doubts: list[Doubt] = []
+    path = run.folder / _READING
+    if path.exists():
+        reading = Reading.model_validate_json(path.read_bytes())
+        fingerprint = str(reading.fingerprint)
+        if not reading.trains:
+            doubts.append("no_full_class")
+        if not setup.keeps_scores:
+            doubts += [_DOUBT_BY_FINDING.get(kind, "other_finding") for kind in reading.findings]
+    else:
+        fingerprint = _fingerprint_of_files(setup)
+    if _has_changed(run, fingerprint):
+        doubts.append("changed_data")
+    return tuple(dict.fromkeys(doubts))
+
+
+def _fingerprint_of_files(setup: SiteSetup) -> str:
+    """Return a digest of data that only the site's own code reads. Folders do not count, because code writes caches."""
+    digests = ["files"]
+    for path in filter(None, (setup.data, setup.held_out)):
+        if path.is_file():
+            with path.open("rb") as file:
+                digests.append(hashlib.file_digest(file, "sha256").hexdigest())
+    return " ".join(digests)
+
+
+def _has_changed(run: SiteRun, fingerprint: str) -> bool:
+    path = run.folder / _FIRST_DATA
+    if not path.exists():
+        write_atomically(path, fingerprint.encode())
+    elif path.read_text("utf-8") != fingerprint:
+        write_atomically(path, _CHANGED.encode())
+        return True
+    return False

@@ -1,0 +1,188 @@
+"""Encode the parts of a site's data as a run's schema and model describe them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import numpy as np
+
+from fedbus.agents.tools.sites import table_fit
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
+from fedbus.artifacts.model_input import form_of, input_of
+from fedbus.bus.process.files import write_atomically
+from fedbus.data.class_names import as_classes
+from fedbus.data.dataset import Dataset
+from fedbus.data.errors import PreparationError
+from fedbus.data.example_schema import ExampleSchema
+from fedbus.data.examples import Examples, standardise
+from fedbus.data.formats.text_files import Texts, join_texts
+from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.images.writing import ImageSource, Target, origin_of, prepare
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.table_rows import labels_of, vectors_like
+from fedbus.data.preparing.text_examples import texts_of, texts_to_classify, windows
+from fedbus.data.sites.source import SitePart, SiteSource
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.notation import find_notation
+from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, TableSchema, schema_file
+from fedbus.data.tables.table import Table
+from fedbus.data.tokens import Tokenizer, open_tokenizer
+from fedbus.data.wording import Note, count_of, listed, quoted
+
+
+class Encoder:
+    """Encodes the parts of a site's data. The examples still have their rare values."""
+
+    def __init__(self, setup: SiteSetup, run: SiteRun, source: SiteSource, note: Note) -> None:
+        self._setup = setup
+        self._run = run
+        self._source = source
+        self._note = note
+        self._graph = run.manifest if isinstance(run.manifest, ArtifactManifest) else None
+        self._target: Target | None = None
+        self._has_own_schema = False
+
+    def examples(self, part: SitePart) -> Examples:
+        """Return all examples of a part. Raise SiteProblemError or PreparationError if they do not fit the run."""
+        self._run.check()
+        examples = self._encoded(part)
+        if self._graph and examples.form != (form := form_of(self._graph.model)):
+            message = f"{self._setup.data} has {examples.form}, but the model takes {form}"
+            raise PreparationError(message, hint=table_fit.SCHEMA_HINT)
+        self._check_classes(entry.label for entry in examples.entries)
+        return examples
+
+    def _encoded(self, part: SitePart) -> Examples:
+        table = self._run.dataset.table
+        schema = self._run.dataset.examples
+        if isinstance(part, Examples):
+            return self._prepared(part)
+        if isinstance(part, Table) and table:
+            return self._rows(part, table)
+        if isinstance(part, list) and schema and schema.image:
+            return self._images(part, schema.image)
+        if not isinstance(part, list) and schema and schema.kind == "windows":
+            return self._windows(part, schema)
+        if isinstance(part, Table) and schema and schema.kind == "texts":
+            return self._texts(part, schema)
+        message = f"the run has no schema for data like {self._setup.data}"
+        raise PreparationError(message, hint="ask the coordinator for a run with the result of fedbus site schema")
+
+    def _check_classes(self, labels: Iterable[str | None]) -> None:
+        """Refuse a frequent class that the run lacks. To refuse a rare one would confirm the coordinator's guesses."""
+        classes = self._run.dataset.classes
+        counts = Counter(as_classes([*filter(None, labels)], classes))
+        unknown = sorted(name for name in counts.keys() - {*classes} if counts[name] >= self._setup.min_count)
+        if classes and unknown:
+            message = f"this site has the class {listed(map(quoted, unknown))}, and the run only {listed(classes, 20)}"
+            raise SiteProblemError("unknown_class", message, hint=table_fit.SCHEMA_HINT)
+
+    def _prepared(self, examples: Examples) -> Examples:
+        dataset = self._run.dataset
+        if dataset.table is not None:
+            wanted = dataset.table.value_names, dataset.table.label.name, dataset.scaling
+            if (
+                not examples.table
+                or (examples.table.value_names, examples.table.label.name, examples.scaling) != wanted
+            ):
+                message = f"{self._setup.data} was not prepared with the run's schema"
+                raise PreparationError(message, hint="name the table itself, and not the prepared folder")
+        if examples.table is not None:
+            table_fit.check_names_once([column.name for column in examples.table.columns])
+            table_fit.check_prepared_allowed(examples, self._setup)
+        return examples
+
+    def _rows(self, table: Table, schema: TableSchema) -> Examples:
+        names = [*(column.name for column in schema.columns), schema.label.name]
+        table_fit.check_names_once(names)
+        table_fit.check_allowed(self._source.contents, names, self._setup)
+        headers = [*table.columns]
+        table = table_fit.with_columns(table, names, self._setup)
+        # A part alone may not show how the site writes numbers and dates.
+        notation = find_notation(table, names, usual=self._source.contents.notation)
+        table_fit.check_types(table, schema, notation, self._setup.min_count)
+        self._run.check()
+        schema = schema.model_copy(update={"columns": tuple(map(_with_gap, schema.columns)), **notation._asdict()})
+        if not self._has_own_schema:
+            self._write_own_schema(schema, dict(zip(table.columns, headers, strict=False)))
+        if isinstance(schema.label, ClassLabel):
+            schema = schema.model_copy(update={"label": self._with_own_classes(table, schema.label)})
+        examples = vectors_like(table, schema, SourceOptions(), skip_unknown=False, note=self._note)
+        if scaling := self._run.dataset.scaling:
+            return standardise([examples], scaling)[0]
+        return examples
+
+    def _with_own_classes(self, table: Table, label: ClassLabel) -> ClassLabel:
+        """Add the classes that only the site has, so that their rows are treated like those of a listed rare class."""
+        labels = labels_of(table, label.name, SourceOptions(), classes=label.classes, note=self._note)
+        self._check_classes(labels)
+        own_classes = {*as_classes([*filter(None, labels)], label.classes)} - {*label.classes}
+        return label.model_copy(update={"classes": (*label.classes, *sorted(own_classes))})
+
+    def _write_own_schema(self, schema: TableSchema, headers: Mapping[str, str]) -> None:
+        """Save the schema with the site's own headers, so that its export reads rows like those of its training."""
+        columns = [
+            column.model_copy(update={"name": headers.get(column.name, column.name)}) for column in schema.columns
+        ]
+        own_schema = schema.model_copy(update={"columns": tuple(columns)})
+        scaling = self._run.dataset.scaling
+        if scaling is not None:
+            scaling = scaling.model_copy(update={"columns": own_schema.value_names})
+        write_atomically(self._run.own_schema, schema_file(own_schema, scaling).to_json())
+        self._has_own_schema = True
+
+    def _images(self, images: list[ImageSource], image_format: ImageFormat) -> Examples:
+        # Decoding takes long, so the classes are checked first.
+        self._check_classes(image.label for image in images)
+        taken = self._graph and input_of(self._graph)
+        target = Target(taken.image, taken.resizing) if taken else Target(image_format, Resizing())
+        with TemporaryDirectory(dir=self._run.folder) as folder:
+            written = prepare(images, Path(folder), self._target or target, progress=lambda *_: self._run.check())
+            self._target = replace(target, grey_range=written.grey_range)
+            if written.skipped:
+                first = written.skipped[0]
+                self._note(f"skipped {count_of(len(written.skipped), 'file')}, such as {first.source}: {first.reason}")
+            return Examples(Dataset(Path(folder), written).examples, written.images, origin=origin_of(images, written))
+
+    def _windows(self, part: Table | Texts, schema: ExampleSchema) -> Examples:
+        if isinstance(part, Table):
+            table = self._table_of_texts(part, schema, [schema.text])
+            part = join_texts(table.texts(schema.text, ""), [None] * len(table))
+        tokens = self._tokens(schema)
+        return windows(part, self._tokenizer(), tokens=tokens, stride=max(1, tokens // 8))
+
+    def _texts(self, table: Table, schema: ExampleSchema) -> Examples:
+        table = self._table_of_texts(table, schema, [schema.text, schema.label])
+        table_fit.check_allowed(self._source.contents, [schema.label], self._setup)
+        labels = labels_of(table, schema.label, SourceOptions(), classes=schema.classes, note=self._note)
+        contents = Contents(table, self._source.contents.notation)
+        origin = Origin(contents, np.arange(len(table)), schema.label, schema.text)
+        texts = texts_of(table, schema.text, labels, [None] * len(table), origin=origin, note=self._note)
+        return texts_to_classify(texts, self._tokenizer(), tokens=self._tokens(schema))
+
+    def _table_of_texts(self, table: Table, schema: ExampleSchema, names: Sequence[str]) -> Table:
+        # The label of windows is no column, so the coordinator must not name one that then does not count as an input.
+        label = schema.label if schema.kind == "texts" else ""
+        table_fit.check_text_allowed(self._source.contents, schema.text, label, self._setup)
+        return table_fit.with_columns(table, names, self._setup)
+
+    def _tokenizer(self) -> Tokenizer:
+        file = self._graph.files.get(TOKENIZER) if self._graph else None
+        return open_tokenizer(self._run.file_of(file.ref) if file else None)
+
+    def _tokens(self, schema: ExampleSchema) -> int:
+        assert schema.tokens is not None
+        return form_of(self._graph.model).shape[0] if self._graph else schema.tokens
+
+
+def _with_gap(column: Column) -> Column:
+    """Fill gaps even if the schema does not. Skipping them, with enough gap codes, would leave only chosen rows."""
+    if isinstance(column, CategoryColumn) or column.gap is not None:
+        return column
+    return column.model_copy(update={"gap": 0.0})

@@ -1,0 +1,136 @@
+"""Apply a site's `--min-count` to its encoded examples, so that no input and no class rests on fewer rows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.learning.task_type import DecodedDataset
+from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.task_type_names import REGRESSION
+from fedbus.data.class_names import as_classes
+from fedbus.data.errors import PreparationError
+from fedbus.data.examples import Examples
+from fedbus.data.sites.content_keys import Keys, text_keys, value_keys
+from fedbus.data.sites.rare_values import merge_rare_inputs, merge_rare_quantities
+from fedbus.data.tables.schema import QuantityLabel
+from fedbus.data.wording import Note, count_of, listed
+
+_UNKNOWN = -1
+"""The label of an example whose class the run lacks."""
+
+
+@dataclass(frozen=True)
+class Guarded:
+    """The examples that a model may see.
+
+    Attributes:
+        held_out_keys: the key of each held-out example. It does not depend on what was merged.
+        has_full_class: whether any class has enough examples. If not, an update would describe only a few of them.
+    """
+
+    training: DecodedDataset
+    held_out: DecodedDataset
+    held_out_keys: Keys
+    has_full_class: bool
+
+
+@dataclass
+class _Part:
+    values: NDArray[np.float32]
+    labels: NDArray[np.int64]
+    keys: Keys
+
+    def at(self, rows: NDArray[np.int64]) -> _Part:
+        return _Part(self.values[rows], self.labels[rows], self.keys[rows])
+
+
+def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Note) -> Guarded:
+    """Return the labelled examples of the training part and of the held-out part, if there is one, without rare values.
+
+    The notes stay at the site. The numbers of examples do not change, so they do not tell what was rare.
+    """
+    first = parts[0]
+    classes = run.dataset.classes or first.classes or ()
+    training = _labelled(first, classes, setup, note)
+    held_out = training.at(np.arange(0))
+    if len(parts) > 1:
+        held_out = _labelled(parts[1], classes, setup, note)
+    schema = first.table
+    if schema is not None and first.origin is None:
+        # The model's flags for gaps follow the run's schema, which may differ from that of prepared data.
+        schema = run.dataset.table or schema
+    quantity = schema.label if schema and isinstance(schema.label, QuantityLabel) else None
+    if isinstance(run.manifest, ArtifactManifest) and run.started.config.kind != REGRESSION:
+        quantity = None
+
+    # Own code may need each class, and the labels of windows are the text itself.
+    are_windows = first.form.name == "tokens" and not first.vocabulary
+    fewest = 1 if setup.code or quantity or are_windows else setup.min_count
+    is_full = _counts(training, classes) >= fewest
+    if len(training.labels) < setup.min_count and not setup.code:
+        is_full[:] = False
+    if not is_full.any():
+        return _without_full_class(training, held_out, setup)
+    is_scored = is_full | (_counts(held_out, classes) >= fewest)
+    kept = [_of_classes(training, is_full), _of_classes(held_out, is_scored)]
+    if rare := len(training.labels) - len(kept[0].labels):
+        note(
+            f"{count_of(rare, 'training example')} of classes with fewer than {setup.min_count} examples "
+            "(--min-count) are replaced by copies of other examples"
+        )
+
+    if schema is not None and setup.min_count > 1:
+        if changed := merge_rare_inputs([part.values for part in kept], schema, first.scaling, setup.min_count):
+            note(f"rare values of {listed(changed, 20)} join values that {setup.min_count} rows share (--min-count)")
+        if quantity:
+            # Held-out quantities stay as they are, or the scores would be wrong.
+            kept[0].labels = merge_rare_quantities(kept[0].labels, quantity, setup.min_count)
+    training = _filled_up(kept[0], len(training.labels))
+    held_out = _filled_up(kept[1], len(held_out.labels))
+    return Guarded(_dataset(training), _dataset(held_out), held_out.keys, has_full_class=True)
+
+
+def _labelled(examples: Examples, classes: Sequence[str], setup: SiteSetup, note: Note) -> _Part:
+    labels = {row: entry.label for row, entry in enumerate(examples.entries) if entry.label is not None}
+    if not labels:
+        raise PreparationError(f"{setup.data} has no labels", hint="use a folder for each class")
+    if len(labels) < len(examples):
+        note(f"skipped {count_of(len(examples) - len(labels), 'example')} without a label")
+    index_of = {name: index for index, name in enumerate(classes)}
+    names = as_classes([*labels.values()], classes)
+    values = examples.values[[*labels]]
+    indices = np.array([index_of.get(name, _UNKNOWN) for name in names], np.int64)
+    return _Part(values, indices, value_keys(values) + text_keys(names))
+
+
+def _counts(part: _Part, classes: Sequence[str]) -> NDArray[np.int64]:
+    return np.bincount(part.labels[part.labels != _UNKNOWN], minlength=len(classes))
+
+
+def _of_classes(part: _Part, is_kept: NDArray[np.bool]) -> _Part:
+    rows = np.flatnonzero((part.labels != _UNKNOWN) & is_kept[part.labels])
+    return part if len(rows) == len(part.labels) else part.at(rows)
+
+
+def _filled_up(part: _Part, count: int) -> _Part:
+    """Repeat examples in place of those of rare classes. To give these a frequent class would teach wrong labels."""
+    if len(part.labels) in (0, count):
+        return part
+    return part.at(np.arange(count) % len(part.labels))
+
+
+def _without_full_class(training: _Part, held_out: _Part, setup: SiteSetup) -> Guarded:
+    """Return blank examples, which only count the site's rows."""
+    if setup.code:
+        raise PreparationError(f"{setup.data} has none of the run's classes", hint="write the labels as the run does")
+    blanks = [DecodedDataset(np.zeros_like(part.values), np.zeros_like(part.labels)) for part in (training, held_out)]
+    return Guarded(blanks[0], blanks[1], held_out.keys, has_full_class=False)
+
+
+def _dataset(part: _Part) -> DecodedDataset:
+    return DecodedDataset(part.values, part.labels)

@@ -1,0 +1,160 @@
+"""Refuse a run whose schema needs columns that a site withholds, or that do not fit its table.
+
+The coordinator learns the kind of each refusal. So none of them depends on a value that only a few rows have.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Sequence
+
+import numpy as np
+
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.data.examples import Examples
+from fedbus.data.sites.column_kinds import has_ids, is_free_text, is_id_column, is_own_text
+from fedbus.data.sites.places import has_place_name
+from fedbus.data.sites.rare_values import without_outliers
+from fedbus.data.sites.units import has_other_scale
+from fedbus.data.tables.content import READABLE_SHARE, Content, Contents, read_as
+from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.notation import Notation, units_in
+from fedbus.data.tables.schema import (
+    CategoryColumn,
+    ClassLabel,
+    DateColumn,
+    NumberColumn,
+    QuantityLabel,
+    TableSchema,
+    YesNoColumn,
+)
+from fedbus.data.tables.spellings import folded
+from fedbus.data.tables.table import Cells, Table
+from fedbus.data.wording import listed, quoted
+
+SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
+_ANY_WORD = Content("words", np.empty(0), Cells(["word"], np.zeros(1, np.int64)))
+"""Stands for a prepared column of words. Its cells are gone, so only its name can show that it has ids."""
+
+
+def with_columns(table: Table, names: Sequence[str], setup: SiteSetup) -> Table:
+    """Return the table with these spellings of its columns, all of which it must have and share."""
+    table = table.naming(names)
+    withheld = {*map(folded, setup.without)}
+    for name in names:
+        if folded(name) in withheld:
+            raise _missing(name, "--without leaves it out", SCHEMA_HINT)
+        if name not in table.columns:
+            raise _missing(name, f"{table.source} has {table.names}", SCHEMA_HINT)
+    return table
+
+
+def check_names_once(names: Sequence[str]) -> None:
+    """Refuse a schema that has a column twice. The difference of its two encodings could single out a row."""
+    for name, count in Counter(names).items():
+        if count > 1:
+            message = f"the run's schema has the column {quoted(name)} {count} times"
+            raise SiteProblemError("unfit_data", message, hint="ask the coordinator to keep one", column=name)
+
+
+def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) -> None:
+    """Refuse to encode ids and free text, as an input or as the label, unless the site's operator allows the column."""
+    for name, header in _headers(contents.table, names, setup).items():
+        if is_id_column(header, contents):
+            raise _withheld(name, header, "an id")
+        if is_free_text(header, contents[header]):
+            raise _withheld(name, header, "free text")
+
+
+def check_text_allowed(contents: Contents, text: str, label: str, setup: SiteSetup) -> None:
+    """Refuse to give a model the characters of a column, unless the site's data are these texts."""
+    label = next((header for header in contents if folded(header) == folded(label)), label)
+    for name, header in _headers(contents.table, [text], setup).items():
+        if is_id_column(header, contents):
+            raise _withheld(name, header, "an id")
+        if not is_own_text(header, label, contents):
+            raise _withheld(name, header, "one column of a table, and not as texts to learn from")
+
+
+def check_prepared_allowed(examples: Examples, setup: SiteSetup) -> None:
+    """Refuse a table that was prepared with ids, as it is after `data prepare --like` with an edited schema."""
+    assert examples.table is not None
+    label = examples.table.label
+    contents = {label.name: _ANY_WORD} if isinstance(label, ClassLabel) else {}
+    for column, positions in positions_of(examples.table.columns):
+        if isinstance(column, CategoryColumn):
+            contents[column.name] = _ANY_WORD
+        elif isinstance(column, NumberColumn) and column.width == 1:
+            contents[column.name] = _restored_numbers(examples, positions.start)
+    allowed = {*map(folded, setup.allowed)}
+    for name, content in contents.items():
+        if has_ids(name, content) and folded(name) not in allowed:
+            raise _withheld(name, name, "an id")
+
+
+def _restored_numbers(examples: Examples, position: int) -> Content:
+    """Return the numbers of a prepared column before their scaling, whole if they are so within its rounding."""
+    numbers = examples.values[:, position].astype(np.float64)
+    if examples.scaling is not None:
+        numbers = numbers * examples.scaling.deviation[position] + examples.scaling.mean[position]
+    rounding = 1e-6 * np.abs(numbers).max(initial=1)
+    if np.allclose(numbers, numbers.round(), rtol=0, atol=rounding):
+        numbers = numbers.round()
+    return Content("number", numbers)
+
+
+def _headers(table: Table, names: Sequence[str], setup: SiteSetup) -> dict[str, str]:
+    """Return the table's own header for each of these names, unless the site's operator allows that column."""
+    headers = dict(zip(with_columns(table, names, setup).columns, table.columns, strict=False))
+    allowed = {*map(folded, setup.allowed)}
+    return {name: headers[name] for name in names if name in headers and folded(name) not in allowed}
+
+
+def _withheld(name: str, header: str, kind: str) -> SiteProblemError:
+    option = shlex.join(["--allow", header])
+    hint = f"ask the coordinator to remove it from the schema; if it is harmless, join again with {option}"
+    return _missing(name, f"this site regards it as {kind}", hint)
+
+
+def _missing(name: str, reason: str, hint: str) -> SiteProblemError:
+    message = f"the run needs the column {quoted(name)}, but {reason}"
+    return SiteProblemError("missing_column", message, hint=hint, column=name)
+
+
+def check_types(table: Table, schema: TableSchema, notation: Notation, min_count: int) -> None:
+    """Refuse numbers, dates and answers that the table has in another type or unit."""
+    for column in (*schema.columns, schema.label):
+        if isinstance(column, NumberColumn | QuantityLabel):
+            _check_numbers(table, column, notation, min_count)
+        elif isinstance(column, DateColumn | YesNoColumn):
+            _check_readable(table, column.name, read_as(column.type, table.cells(column.name), notation, unit=""))
+
+
+def _check_numbers(table: Table, column: NumberColumn | QuantityLabel, notation: Notation, min_count: int) -> None:
+    name = column.name
+    cells = table.cells(name)
+    if isinstance(cells, Cells) and (other_units := sorted({*units_in(cells)} - {column.unit})):
+        message = f"{name} is in {listed(other_units)} here, and the run has {column.unit or 'no unit'}"
+        raise SiteProblemError("other_unit", message, hint=SCHEMA_HINT, column=name)
+    content = read_as("number", cells, notation, unit=column.unit)
+    _check_readable(table, name, content)
+    # The schema's conflicts cannot name a site that has joined later.
+    numbers = without_outliers(content.numbers, min_count)
+    if has_other_scale(numbers, column) and not has_place_name(name):
+        raise SiteProblemError(
+            "other_unit",
+            f"{name} has the mean {numbers.mean():.4g} here, and the run expects about {column.low:.4g} to "
+            f"{column.high:.4g}, so it seems to have another unit",
+            hint="convert it; if it is right, ask the coordinator to widen its low and high in the schema",
+            column=name,
+        )
+
+
+def _check_readable(table: Table, name: str, content: Content) -> None:
+    if content.filled < READABLE_SHARE * (content.filled + content.unreadable):
+        row, cell = content.example
+        message = (
+            f"{table.source}, {table.row(row)}: {name} is {quoted(cell)}, and the run needs the type {content.kind}"
+        )
+        raise SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=name)

@@ -1,0 +1,106 @@
+"""Decide which columns of a site's table are ids or free text. The summary, the split and the training share this."""
+
+from __future__ import annotations
+
+import re
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.preparing.table_use import TEXT_COLUMN
+from fedbus.data.tables.content import (
+    MANY_ROWS,
+    PERSON_COLUMN,
+    Content,
+    Contents,
+    has_sentences,
+    is_id,
+    is_row_number,
+    may_be_id,
+)
+
+_PERSONAL_NAME = re.compile(r"(?i)(first|last|sur|full|family|given)?[\W_]*name|e-?mail|mrn|ssn")
+_COUNTER_NAME = re.compile(
+    r"(?i:row[\W_]*(names?)?|index|idx|(.*[\W_])?(number|num|no|nr)\.?|.*#)|.*[a-z](Number|N[or])"
+)
+"""Names such as `rownames` and `PolicyNumber`. They mark an id only if its values hardly recur."""
+_NUMBERED_WORD = re.compile(r"[^\d\s]{0,20}(\d{1,15})")
+"""A word that ends with a counter, such as `P0012`."""
+_MOSTLY_DISTINCT = 0.9
+"""Share of distinct values in a column of ids. The rest allows for a few rows that were entered twice."""
+_MANY_NEIGHBOURS = 20
+"""Measurements with this many pairs of neighbouring values have about ten repeats, and none once in 20,000 columns."""
+
+
+def is_free_text(name: str, content: Content) -> bool:
+    """Return whether a column has sentences, or is the usual column of texts."""
+    return content.kind == "words" and (name == TEXT_COLUMN or has_sentences(content.cells))
+
+
+def is_id_column(name: str, contents: Contents) -> bool:
+    """Return whether a column of a table names persons or things, or numbers its rows."""
+    return name in contents.table.nameless or has_ids(name, contents[name])
+
+
+def has_ids(name: str, content: Content) -> bool:
+    """Return whether the name or the values of a column show that it has ids."""
+    if PERSON_COLUMN.fullmatch(name) or _PERSONAL_NAME.fullmatch(name):
+        return not is_free_text(name, content)
+    if is_id(name, content) or may_be_id(name, content) or is_row_number(content):
+        return True
+    return content.filled >= MANY_ROWS and is_counter(name, whole_numbers(content))
+
+
+def whole_numbers(content: Content) -> NDArray[np.float64]:
+    """Return the whole number in each cell, also of words such as `P0012`. Return none if a cell has anything else."""
+    if content.kind == "number" and content.numbers.ndim == 1 and not content.has_fractions:
+        return content.numbers.astype(np.float64)
+    if content.kind != "words" or content.cells is None:
+        return np.empty(0)
+    numbers = []
+    for word in content.cells.values:
+        match = _NUMBERED_WORD.fullmatch(str(word))
+        if match is None:
+            return np.empty(0)
+        numbers.append(float(match[1]))
+    return content.cells.spread(np.array(numbers))
+
+
+def is_counter(name: str, numbers: NDArray[np.float64]) -> bool:
+    """Return whether whole numbers were given out one after the other, even if many of their rows are elsewhere.
+
+    Measurements that lie close together also repeat: there is about one repeat for two pairs of neighbouring values.
+    A counter has neighbours and no repeats. Unlike equal steps, this still holds after rows are deleted.
+    """
+    steps = np.diff(np.sort(numbers[~np.isnan(numbers)]))
+    repeats = np.count_nonzero(steps == 0)
+    if repeats == len(steps):
+        return False
+    if _COUNTER_NAME.fullmatch(name):
+        return bool(repeats <= (1 - _MOSTLY_DISTINCT) * len(steps))
+    neighbours = np.count_nonzero(steps == steps[steps > 0].min())
+    is_dense = neighbours >= _MANY_NEIGHBOURS or neighbours > max(2, len(steps) / 2)
+    return bool(is_dense and repeats <= neighbours / _MANY_NEIGHBOURS)
+
+
+def is_own_text(name: str, label: str, contents: Contents) -> bool:
+    """Return whether a table is one of texts, and has them in this column. Remarks beside measurements are not."""
+    content = contents[name]
+    if content.kind != "words" or is_id_column(name, contents):
+        return False
+    if name.casefold() == TEXT_COLUMN:
+        return True
+    others = [other for other in contents if other not in (name, label)]
+    return _hardly_recurs(content) and not any(_is_input(other, contents) for other in others)
+
+
+def _is_input(name: str, contents: Contents) -> bool:
+    """Return whether a model for tables could learn from a column."""
+    content = contents[name]
+    if content.distinct < 2 or is_id_column(name, contents):
+        return False
+    return content.kind != "words" or not _hardly_recurs(content)
+
+
+def _hardly_recurs(content: Content) -> bool:
+    return 2 * content.distinct > content.filled

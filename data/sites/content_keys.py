@@ -1,0 +1,121 @@
+"""Give each example a number that follows from its content alone: its key. Equal examples have equal keys.
+
+The keys decide which examples a site holds out. Any change of this arithmetic moves examples between the sides.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.errors import ImageFileError
+from fedbus.data.images.writing import ImageSource
+from fedbus.data.sites.column_kinds import is_counter, is_id_column, whole_numbers
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.marks import NO, NONE, YES
+from fedbus.data.tables.notation import Notation, days_in, is_date, numbers_in, without_unit
+from fedbus.data.tables.spellings import category_key, folded
+from fedbus.data.tables.table import Cells, as_text
+
+Keys = NDArray[np.uint64]
+
+
+def key_of(content: bytes) -> int:
+    """Return the key of some bytes."""
+    return int.from_bytes(hashlib.sha256(content).digest()[:8], "little")
+
+
+def text_keys(texts: Iterable[str]) -> Keys:
+    """Return the keys of texts, whatever their case and their blanks are."""
+    plain = (folded(category_key(text)) for text in texts)
+    return np.array([key_of(text.encode("utf-8", "replace")) for text in plain], np.uint64)
+
+
+def value_keys(examples: NDArray[Any]) -> Keys:
+    """Return the keys of encoded examples [n, ...]."""
+    return np.array([key_of(example.tobytes()) for example in examples], np.uint64)
+
+
+def image_keys(images: Sequence[ImageSource]) -> Keys:
+    """Return the keys of image files. Neither a file's name nor its class counts."""
+    return np.array([key_of(_bytes_of(image)) for image in images], np.uint64)
+
+
+def _bytes_of(image: ImageSource) -> bytes:
+    try:
+        file = image.open()
+        if isinstance(file, Path):
+            return file.read_bytes()
+        with file:
+            return file.read()
+    except (ImageFileError, OSError):
+        # The site reports and skips such a file when it decodes the images.
+        return b""
+
+
+def key_columns(contents: Contents) -> list[str]:
+    """Return the columns that make up the content of a row. Ids do not, because a deletion may renumber them."""
+    names = [name for name in contents if not is_id_column(name, contents)]
+    # Rows that were copied with their running number must not make it look like a measurement.
+    _, distinct_rows = np.unique(row_keys(contents, [*contents]), return_index=True)
+
+    def counts_rows(name: str) -> bool:
+        numbers = whole_numbers(contents[name])
+        return len(numbers) > 0 and is_counter(name, numbers[distinct_rows])
+
+    return [name for name in names if not counts_rows(name)] or [*contents]
+
+
+def row_keys(contents: Contents, names: Iterable[str]) -> Keys:
+    """Return the keys of a table's rows from some of its columns, whatever their order and their notation are."""
+    table = contents.table
+    keys = np.zeros(len(table), np.uint64)
+    for name in names:
+        cell_keys = _cell_keys(table.cells(name), contents.notation).reshape(len(table), -1)
+        for position, column in enumerate(cell_keys.T):
+            salt = text_keys([f"{name}[{position}]"])
+            # Gaps and zeros add nothing, because sparse formats do not write them.
+            keys += np.where(column == 0, column, _mixed(column ^ salt))
+    return _mixed(keys + np.uint64(1))
+
+
+def _cell_keys(cells: NDArray[Any] | Cells, notation: Notation) -> Keys:
+    """Return a key for each cell. A cell is read by itself, because one row can change the type of a whole column."""
+    if not isinstance(cells, Cells):
+        if cells.dtype.kind == "M":
+            return _number_keys((cells - np.datetime64(0, "us")) / np.timedelta64(1, "D"))
+        if cells.dtype.kind in "biuf":
+            return _number_keys(cells)
+        return text_keys(map(str, cells.ravel().tolist()))
+    cells = without_unit(cells.without(NONE))
+    numbers = numbers_in(cells.values, notation.decimal)
+    words = {index: as_text(cells.values[index]) or "" for index in np.flatnonzero(np.isnan(numbers)).tolist()}
+    dates = [index for index, word in words.items() if is_date(word)]
+    numbers[dates] = days_in([words[index] for index in dates], day_first=notation.day_first)
+    for index, word in words.items():
+        if word.lower() in YES or word.lower() in NO:
+            numbers[index] = word.lower() in YES
+    keys = _number_keys(numbers)
+    others = np.flatnonzero(np.isnan(numbers)).tolist()
+    keys[others] = text_keys(words[index] for index in others)
+    # The code of gaps is -1, which chooses the last element.
+    return np.append(keys, np.uint64(0))[cells.codes]
+
+
+def _number_keys(numbers: NDArray[Any]) -> Keys:
+    """Return the bits of numbers as float32, on which all file formats agree. A gap has those of 0."""
+    largest = float(np.finfo(np.float32).max)
+    rounded = np.nan_to_num(numbers.astype(np.float64)).clip(-largest, largest).astype(np.float32)
+    return np.where(rounded == 0, 0, rounded.view(np.uint32)).astype(np.uint64)
+
+
+def _mixed(keys: Keys) -> Keys:
+    """Spread each bit over the whole key, with the last step of the generator SplitMix64."""
+    keys = (keys ^ (keys >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
+    keys = (keys ^ (keys >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
+    return keys ^ (keys >> np.uint64(31))

@@ -1,0 +1,138 @@
+"""Merge what several sites say about each input column into its entry in the schema, and into its scaling."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from statistics import median
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.data.examples import MAX_RANGE_RATIO
+from fedbus.data.sites.places import names_places
+from fedbus.data.sites.summary import ColumnSummary, Sums
+from fedbus.data.sites.sums import BySite, difference, moments, sites_by_value
+from fedbus.data.sites.units import in_usual_unit
+from fedbus.data.tables.content import CONSTANT, ID, series_of
+from fedbus.data.tables.schema import (
+    MAX_CATEGORIES,
+    SPREAD,
+    CategoryColumn,
+    Column,
+    DateColumn,
+    LeftOutColumn,
+    NumberColumn,
+    Scaling,
+    YesNoColumn,
+    names_of,
+)
+from fedbus.data.tables.spellings import category_key
+from fedbus.data.wording import Note, listed, quoted
+
+FREE_TEXT = "free text"
+_NEARLY_CONSTANT = "at each site, too few rows differ from its usual value"
+_FIRST_DAY = -719_000
+_LAST_DAY = 2_932_800
+"""Days since 1970 in the years 1 and 9999, between which a schema can name a date."""
+
+
+class Input(NamedTuple):
+    """A column of the schema. If it needs scaling, `sums` has the sites' sums for each of its values."""
+
+    column: Column
+    sums: Sequence[Sequence[Sums]] = ()
+
+
+def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> Input | LeftOutColumn:
+    """Return a column of the schema for these sites, or the reason to leave it out."""
+    types = {column.type for column in columns.values()}
+    if types == {"id"}:
+        return LeftOutColumn(name=name, reason=ID)
+    filled = {site: column for site, column in columns.items() if _shows_its_type(column)}
+    if misfit := _misfit(columns, filled, sites):
+        conflict(f"{name} {misfit}, so it is left out")
+        return LeftOutColumn(name=name, reason=f"it {misfit}")
+    if "text" in types:
+        return LeftOutColumn(name=name, reason=FREE_TEXT)
+    if "id" in types or not filled:
+        return LeftOutColumn(name=name, reason="no site has enough cells or a frequent value")
+    if empty := [site for site, column in columns.items() if column.gaps > column.count]:
+        conflict(f"{name} is empty in most rows of {listed(empty)}")
+
+    types = {column.type for column in filled.values()}
+    if "yes-no" in types:
+        mean, _ = moments(sums for column in filled.values() for sums in column.sums)
+        return Input(YesNoColumn(name=name, gap=mean))
+    if "words" in types:
+        return Input(_categories(name, filled, conflict))
+    if types == {"number"} and not names_places(name, filled):
+        filled = {**in_usual_unit(name, filled, conflict)}
+    sums_by_value = [*zip(*(column.sums for column in filled.values() if column.sums), strict=False)]
+    mean, deviation = moments(sums for value in sums_by_value for sums in value)
+    if not deviation:
+        return _without_deviation(name, columns, conflict)
+    low = mean - SPREAD * deviation
+    high = mean + SPREAD * deviation
+    if "date" in types:
+        first = math.floor(min(max(low, _FIRST_DAY), _LAST_DAY))
+        return Input(DateColumn(name=name, first=str(np.datetime64(first, "D")), gap=mean - first), sums_by_value)
+    unit = max(column.unit for column in filled.values())
+    return Input(
+        NumberColumn(name=name, low=low, high=high, gap=mean, width=len(sums_by_value), unit=unit), sums_by_value
+    )
+
+
+def _shows_its_type(column: ColumnSummary) -> bool:
+    return bool(column.sums or column.frequent or column.type == "id")
+
+
+def _misfit(columns: BySite, filled: BySite, sites: Sequence[str]) -> str:
+    """Return why the sites cannot encode a column alike, or an empty text."""
+    if lacking := [site for site in sites if site not in columns]:
+        return f"is missing at {listed(lacking)}"
+    if differing := difference(filled):
+        return f"has {differing}"
+    return ""
+
+
+def _categories(name: str, columns: BySite, conflict: Note) -> CategoryColumn:
+    owners = sites_by_value(columns, category_key)
+    if len(columns) > 1 and not names_places(name, columns):
+        for site in columns:
+            words = [word for word, sites in owners.items() if site in sites]
+            if all(len(owners[word]) == 1 for word in words):
+                conflict(f"{name} has {listed(map(quoted, words))} only at {site}; it may use other spellings")
+    return CategoryColumn(name=name, categories=tuple(sorted([*owners][:MAX_CATEGORIES])))
+
+
+def _without_deviation(name: str, columns: BySite, conflict: Note) -> LeftOutColumn:
+    """Leave out a column whose sums show one value. The values that the sites hide may have any size."""
+    hiding = [site for site, column in columns.items() if sum(part.summed for part in column.sums[:1]) < column.count]
+    if not hiding:
+        return LeftOutColumn(name=name, reason=CONSTANT)
+    # A few odd cells at one of several sites are no loss.
+    if len(hiding) > 1 or len(columns) == 1:
+        conflict(
+            f"{name} differs from its usual value in too few rows of {listed(hiding)}, so its scale is unknown and it "
+            "is left out; to use it, these sites need a lower --min-count"
+        )
+    return LeftOutColumn(name=name, reason=_NEARLY_CONSTANT)
+
+
+def scaling_of(inputs: Sequence[Input]) -> Scaling:
+    """Return the scaling of all values. Those that are numbered alike share one, as in `standardise`."""
+    sums = {name: value for column, by_value in inputs for name, value in zip(names_of(column), by_value, strict=False)}
+    scales = {name: moments(sums.get(name, ())) for column, _ in inputs for name in names_of(column)}
+    for series in series_of(sums).values():
+        sizes = [abs(mean) + SPREAD * deviation for mean, deviation in map(scales.__getitem__, series)]
+        if max(sizes) <= MAX_RANGE_RATIO * median(sizes):
+            shared = moments(part for name in series for part in sums[name])
+            scales |= dict.fromkeys(series, shared)
+    for column, _ in inputs:
+        if isinstance(column, DateColumn):
+            # The sums count days from 1970, and the examples from the column's first day.
+            _, deviation = scales[column.name]
+            scales[column.name] = column.gap or 0, deviation
+    means, deviations = zip(*scales.values(), strict=True)
+    return Scaling(mean=means, deviation=tuple(deviation or 1 for deviation in deviations), columns=tuple(scales))

@@ -1,0 +1,38 @@
+"""Recognise a column that names the site or its region. Its values differ between sites, and that is no conflict."""
+
+from __future__ import annotations
+
+import re
+
+from fedbus.data.checks.survey import words_of
+from fedbus.data.sites.sums import BySite, moments, sites_by_value
+from fedbus.data.tables.spellings import category_key
+
+_PLACE_NAME = re.compile(
+    r"((study|trial|home|addr|address|us) )?"
+    r"(site|hospital|clinic|cent(er|re)|institution|facility|practice|school|branch|location|region|state|province|"
+    r"county|country|district|city|town|zip|post ?code)( ?(code|name|number|no|nr))?"
+)
+_FEWEST_REGIONS = 3
+"""Two sites that share no word more often have other spellings than other regions."""
+
+
+def has_place_name(name: str) -> bool:
+    """Return whether a column is called `hospital`, `state` or the like."""
+    return _PLACE_NAME.fullmatch(words_of(name)) is not None
+
+
+def names_places(name: str, columns: BySite) -> bool:
+    """Return whether a column names places, by its name or by how its values are spread over the sites."""
+    if has_place_name(name):
+        return True
+    if all(column.sums and not moments(column.sums)[1] for column in columns.values()):
+        return True
+    sizes = [len(column.frequent or ()) for column in columns.values()]
+    if 0 in sizes:
+        return False
+    if max(sizes) == 1:
+        return True
+    are_disjoint = all(len(sites) == 1 for sites in sites_by_value(columns, category_key).values())
+    # Spellings of the same categories would be equally many at each site.
+    return are_disjoint and len(columns) >= _FEWEST_REGIONS and len({*sizes}) > 1

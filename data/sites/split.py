@@ -1,0 +1,109 @@
+"""Decide which examples a site holds out, and in which half of them each one is.
+
+An example's side follows from its key, so no other example changes sides when one is added, changed or deleted. Sites
+of earlier versions chose by position. A model that was trained then keeps that split, or its scores would be those of
+its own training examples.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict, deque
+from itertools import compress
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.formats.text_files import Texts
+from fedbus.data.preparing.options import HELD_OUT_SHARE
+from fedbus.data.preparing.text_examples import hold_out_ends
+from fedbus.data.sites.content_keys import Keys, text_keys
+from fedbus.data.sites.split_rule import Split
+
+Rows = NDArray[np.int64]
+FIFTH = 5
+"""One example in this many is held out."""
+_MIDDLE_KEY = np.uint64(1 << 63)
+_PASSAGE_ENDS = (re.compile(r"(?<=\n\n)(?!\n)"), re.compile(r"(?<=\n)"))
+"""The ends of paragraphs, and those of lines."""
+_FEWEST_PASSAGES = 50
+"""With fewer different passages, chance would too often hold out none, or most of the text."""
+
+
+def sides_by_content(keys: Keys) -> tuple[Rows, Rows]:
+    """Return the indices for training and the held-out ones, in the order of their keys.
+
+    A few examples may have no held-out one. If they would have none for training, all are for training.
+    """
+    order = np.argsort(keys, kind="stable")
+    is_held_out = _is_held_out(keys[order])
+    if is_held_out.all():
+        return order, order[:0]
+    return order[~is_held_out], order[is_held_out]
+
+
+def _is_held_out(keys: Keys) -> NDArray[np.bool]:
+    return np.asarray(keys % np.uint64(FIFTH) == 0)
+
+
+def shuffled_positions(count: int) -> Rows:
+    """Return the order in which earlier versions took the examples. They held out the last fifth of it."""
+    # Unlike numpy's permutations, the raw numbers are the same in each version of numpy.
+    return np.argsort(np.random.PCG64(1).random_raw(count), kind="stable")
+
+
+def sides_by_position(keys: Keys, first_keys: tuple[int, ...]) -> tuple[Rows, Rows]:
+    """Return the indices for training and the held-out ones, as an earlier version chose them among ``first_keys``.
+
+    Those examples keep their sides wherever they are now. A new example gets the side of an equal one, or that of its
+    key.
+    """
+    rows_by_key = defaultdict[int, deque[int]](deque)
+    for row, key in enumerate(keys.tolist()):
+        rows_by_key[key].append(row)
+    current_rows = [rows_by_key[key].popleft() if rows_by_key[key] else None for key in first_keys]
+
+    training_count = len(first_keys) - len(first_keys) // FIFTH
+    sides: tuple[list[int], list[int]] = ([], [])
+    side_by_key: dict[int, int] = {}
+    for rank, position in enumerate(shuffled_positions(len(first_keys)).tolist()):
+        side = int(rank >= training_count)
+        side_by_key.setdefault(first_keys[position], side)
+        if (current := current_rows[position]) is not None:
+            sides[side].append(current)
+    is_held_out = _is_held_out(keys)
+    for key, new_rows in sorted(rows_by_key.items()):
+        for row in new_rows:
+            sides[side_by_key.get(key, int(is_held_out[row]))].append(row)
+    return np.array(sides[0], np.int64), np.array(sides[1], np.int64)
+
+
+def halves_by_content(keys: Keys, min_count: int) -> tuple[Rows, Rows]:
+    """Return the indices of the half that selects the best round, and of the half that measures it.
+
+    If a half would have fewer than ``min_count`` examples, it takes the nearest ones from the other half.
+    """
+    fewest = min(min_count, len(keys) // 2)
+    cut = int(np.clip(np.count_nonzero(keys < _MIDDLE_KEY), fewest, len(keys) - fewest))
+    order = np.argsort(keys, kind="stable")
+    return np.sort(order[:cut]), np.sort(order[cut:])
+
+
+def divide_texts(texts: Texts, split: Split) -> tuple[Texts, Texts]:
+    """Return running texts for training and held-out ones: whole paragraphs, or else lines, or else the last fifth."""
+    if not split.by_position:
+        for ends in _PASSAGE_ENDS:
+            passages = {user: ends.split(text) for user, text in texts.items()}
+            if len({passage for found in passages.values() for passage in found}) >= _FEWEST_PASSAGES:
+                return _divide_passages(passages)
+    return hold_out_ends(texts, HELD_OUT_SHARE)
+
+
+def _divide_passages(passages_by_user: dict[str, list[str]]) -> tuple[Texts, Texts]:
+    training: dict[str, str] = {}
+    held_out: dict[str, str] = {}
+    for user, passages in passages_by_user.items():
+        is_held_out = _is_held_out(text_keys(passages))
+        training[user] = "".join(compress(passages, ~is_held_out))
+        held_out[user] = "".join(compress(passages, is_held_out))
+    return training, held_out

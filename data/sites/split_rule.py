@@ -1,0 +1,19 @@
+"""Describe how a site divides its examples, in the form that it stores. This module imports no reader of files."""
+
+from __future__ import annotations
+
+from fedbus.bus.schemas.values import Frozen
+
+
+class Split(Frozen):
+    """How a site divides its examples for a run, and for all runs that continue it.
+
+    Attributes:
+        by_position: whether the first of these runs began with an earlier version of the site.
+        columns: the columns from which the keys of a table follow. They stay the same if the table gets further ones.
+        first_keys: with ``by_position``, the key at each position when this version first read the data.
+    """
+
+    by_position: bool = False
+    columns: tuple[str, ...] = ()
+    first_keys: tuple[int, ...] = ()

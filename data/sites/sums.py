@@ -1,0 +1,70 @@
+"""Add up the summaries that several sites have sent of one column."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping
+
+from fedbus.data.sites.summary import ColumnSummary, Sums
+from fedbus.data.tables.marks import NO, YES
+from fedbus.data.wording import listed
+
+BySite = Mapping[str, ColumnSummary]
+"""One column, as each site describes it."""
+ANSWERS = YES | NO | {"0", "1"}
+"""The spellings of yes and no, in lower case."""
+_ROUNDING = 1e-14
+"""A variance below this share of the squared mean is an error of rounding."""
+
+
+def moments(sums: Iterable[Sums]) -> tuple[float, float]:
+    """Return the mean and the deviation of all summed numbers."""
+    parts = [*sums]
+    count = sum(part.summed for part in parts) or 1
+    mean = math.fsum(part.sum for part in parts) / count
+    variance = math.fsum(part.sum_of_squares for part in parts) / count - mean**2
+    if variance <= _ROUNDING * mean**2:
+        return mean, 0.0
+    return mean, math.sqrt(variance)
+
+
+def sites_by_value(columns: BySite, key: Callable[[str], str]) -> dict[str, set[str]]:
+    """Return the sites that name each value, in its usual spelling. The most frequent value comes first."""
+    spellings = defaultdict[str, Counter[str]](Counter)
+    sites = defaultdict[str, set[str]](set)
+    for site, column in columns.items():
+        for word, count in (column.frequent or {}).items():
+            spellings[key(word)][word] += count
+            sites[key(word)].add(site)
+    ranked = sorted(sites, key=lambda value: -spellings[value].total())
+    return {spellings[value].most_common(1)[0][0]: sites[value] for value in ranked}
+
+
+def difference(columns: BySite) -> str:
+    """Describe different types or units, or return an empty text. Numbers without a unit fit those with one."""
+    has_answers = any(column.type == "yes-no" for column in columns.values())
+    types = {site: _type_of(column, has_answers=has_answers) for site, column in columns.items()}
+    if len({*types.values()}) > 1:
+        return f"different types ({by_value(types)})"
+    units = {site: column.unit for site, column in columns.items() if column.unit}
+    if len({*units.values()}) > 1:
+        return f"different units ({by_value(units)})"
+    return ""
+
+
+def _type_of(column: ColumnSummary, *, has_answers: bool) -> str:
+    # A site cannot see that its 0 and 1, or its single word "no", are the answers of the other sites.
+    if has_answers and column.frequent and {*map(str.lower, column.frequent)} <= ANSWERS:
+        return "yes-no"
+    if len(column.sums) > 1:
+        return f"{len(column.sums)} numbers"
+    return column.type
+
+
+def by_value(values: Mapping[str, str]) -> str:
+    """Return a text such as "kg at lyon, oslo; lb at bern", given the value of each site."""
+    sites = defaultdict[str, list[str]](list)
+    for site, value in values.items():
+        sites[value].append(site)
+    return "; ".join(f"{value} at {listed(names)}" for value, names in sites.items())

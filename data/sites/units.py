@@ -1,0 +1,97 @@
+"""Find sites whose numbers seem to have another unit, from means and deviations alone."""
+
+from __future__ import annotations
+
+import math
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.sites.summary import ColumnSummary
+from fedbus.data.sites.sums import BySite, moments
+from fedbus.data.tables.schema import SPREAD, NumberColumn, QuantityLabel
+from fedbus.data.wording import Note, listed
+
+_UNIT_FACTOR = 2
+"""Ratio of two means that suggests other units. A kilogram has 2.2 pounds."""
+_FAR_DEVIATIONS = 3
+"""Deviations between two means that other patients seldom explain."""
+_FEWEST_FOR_SCALE = 10
+"""Fewest numbers whose mean and deviation can show another unit."""
+
+
+class _Scale(NamedTuple):
+    mean: float
+    deviation: float
+
+
+def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
+    """Return the summaries of a column from the sites that use its usual unit. Other units would spoil the scaling.
+
+    Report the other sites as a conflict. Also report a site whose column has one value that is unusual elsewhere.
+    """
+    scales = {}
+    for site, column in columns.items():
+        if len(column.sums) != 1 or not column.sums[0].summed:
+            continue
+        mean, deviation = moments(column.sums)
+        if not deviation and any(_is_unusual(mean, other) for other in columns.values()):
+            rows = "nearly all rows" if column.sums[0].summed < column.count else "all rows"
+            conflict(f"{name} is {mean:g} in {rows} of {site}")
+        elif deviation and mean > deviation / 2:
+            # A mean near 0 says nothing about the unit.
+            scales[site] = _Scale(mean, deviation)
+    if not scales:
+        return columns
+    ranked = sorted(scales, key=scales.__getitem__)
+    smallest = scales[ranked[0]]
+    largest = scales[ranked[-1]]
+    if not _are_far_apart(smallest.mean, largest.mean, smallest.deviation):
+        return columns
+    # The site with the median mean has the usual unit. Of two such sites, the one with more cells has it.
+    middle = len(ranked) // 2
+    usual = max(ranked[-1 - middle], ranked[middle], key=lambda site: columns[site].count)
+    odd = [site for site, scale in scales.items() if _is_multiple(scale, scales[usual])]
+    advice = "if so, convert it there and write the schema again"
+    if odd:
+        advice = f"the schema has the range of the other sites, so {listed(odd)} must convert it"
+    conflict(
+        f"{name} has the mean {smallest.mean:.4g} at {ranked[0]} and {largest.mean:.4g} at {ranked[-1]}; they may use "
+        f"other units; {advice}"
+    )
+    return {site: column for site, column in columns.items() if site not in odd}
+
+
+def has_other_scale(numbers: NDArray[np.floating], column: NumberColumn | QuantityLabel) -> bool:
+    """Return whether a site's numbers, which have no gaps, are those of the schema times a factor.
+
+    A unit changes mean and deviation alike. Other patients, such as children, seldom do that.
+    """
+    if len(numbers) < _FEWEST_FOR_SCALE:
+        return False
+    usual = _Scale((column.low + column.high) / 2, (column.high - column.low) / (2 * SPREAD))
+    return _is_multiple(_Scale(float(numbers.mean()), float(numbers.std())), usual)
+
+
+def _are_far_apart(low: float, high: float, deviation: float) -> bool:
+    return high > max(_UNIT_FACTOR * low, low + _FAR_DEVIATIONS * deviation)
+
+
+def _is_multiple(scale: _Scale, usual: _Scale) -> bool:
+    """Return whether a mean and its deviation differ from the usual ones by about the same, large factor."""
+    if scale.mean <= 0 or not 0 < usual.deviation < 2 * usual.mean:
+        return False
+    mean_factor = scale.mean / usual.mean
+    deviation_factor = scale.deviation / usual.deviation
+    is_proportional = 1 / _UNIT_FACTOR < deviation_factor / mean_factor < _UNIT_FACTOR
+    low, high = sorted((scale.mean, usual.mean))
+    return is_proportional and _are_far_apart(low, high, usual.deviation)
+
+
+def _is_unusual(value: float, column: ColumnSummary) -> bool:
+    """Return whether a third or more of a site's rows must have other values, by Cantelli's inequality."""
+    mean, deviation = moments(column.sums)
+    if not any(part.summed for part in column.sums) or math.isclose(mean, value):
+        return False
+    return 2 * (mean - value) ** 2 >= deviation**2
