@@ -52,6 +52,16 @@ export const PROBLEMS = {
   too_few: 'it has too few held-out examples to share scores',
   no_evaluate: 'its code has no function evaluate',
 };
+/** Why a real user's scores may mean little. */
+export const DOUBTS = {
+  changed_data: 'its data have changed during the run, so the scores of its rounds may not be comparable',
+  no_full_class: 'it has too few examples of each class for its --min-count, so its updates are empty',
+  persons: 'the same persons are in its training data and its held-out data, so its scores may be too high',
+  copies: 'its held-out data have copies of training examples, so its scores may be too high',
+  time: 'its held-out examples lie between training examples in time, so its scores may be too high',
+  leak: 'an input gives the label away in its data, so its scores may be too high; its own log names the input',
+  other_finding: 'the check of its data has found a reason to doubt its scores, which its own log shows',
+};
 /** The `rounds` of a run that goes on until it is cancelled. */
 export const NO_LAST_ROUND = 1_000_000;
 /** Failures of a round that do not end a run with visitors. */
@@ -363,6 +373,8 @@ export const UserJoined = record({
   held_out: optional(integer(0)),
   problem: optional(text()),
   column: withDefault(text(), ''),
+  doubts: withDefault(list(literal('changed_data', 'no_full_class', 'persons', 'copies', 'time', 'leak',
+    'other_finding')), []),
 });
 export type UserJoined = Checked<typeof UserJoined>;
 

@@ -15,7 +15,7 @@ export const SETTING_HELP = {
   clip_to_median: 'Scale down updates whose L2 norm exceeds this multiple of the round\'s median. Use 1.5 if you do not trust all clients. 0: never.',
   held_back: 'Fraction of each user\'s examples to measure their accuracy on, instead of training on them.',
   equal_weights: 'Give every update the same weight, instead of its number of examples. Protected runs always do.',
-  best_by: 'Criterion for the best round and for stopping early: accuracy (R² for a quantity), loss, or the mean over the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud.',
+  best_by: 'Criterion for the best round and for stopping early: accuracy (R² for a quantity), loss, or the mean over the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud. For any mean that own code returns, write max:NAME or min:NAME.',
   stop_after: 'Complete the run after this many rounds without a better value of the criterion. 0: never.',
   stop_at: 'Complete the run when the criterion reaches this value, such as 0.8 for an accuracy of 80 %. 0: never.',
   sites: 'Train at these invited sites, which keep their data: all, or names with commas between them.',
