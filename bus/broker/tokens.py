@@ -48,7 +48,7 @@ class TokenStore:
         Raises:
             TokenUnknownError: there is no token with this id.
         """
-        record = next((record for record in await self.all() if record.id == name), None)
+        record = await self.find(name)
         if record is None:
             raise TokenUnknownError(f"there is no token {name}", hint="fedbus token list")
         if record.revoked is None:

@@ -19,7 +19,7 @@ from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.site_join import join
 from fedbus.agents.tools.cli.site_schema import schema
 from fedbus.bus.client import Bus
-from fedbus.bus.schemas.tokens import invited_sites, new_token
+from fedbus.bus.schemas.tokens import TokenRecord, invited_sites, new_token
 
 app = typer.Typer(help="Train at sites, such as hospitals, which keep their data.", no_args_is_help=True)
 
@@ -37,14 +37,15 @@ async def invite(names: Annotated[list[str], typer.Argument(metavar="NAME...", h
     known = read_connection()
     url = (os.environ.get("FEDBUS_GATEWAY_URL") or (known and known.gateway_url) or DEFAULT_GATEWAY_URL).rstrip("/")
     async with connected("token", writes=True) as bus:
-        invited = invited_sites(await bus.tokens.all(), datetime.now(UTC))
+        records = await bus.tokens.all()
+        invited = invited_sites(records, datetime.now(UTC))
         if len({*sites, *(site for site, is_valid in invited.items() if is_valid)}) > MAX_SITES:
             raise WrongUsageError(f"a coordinator has at most {MAX_SITES} sites", hint="fedbus site revoke NAME")
         for site in sites:
             token, record = new_token("site", site=site)
             # The new token comes first, so that no round goes on without the site because it has none.
             await bus.tokens.put(record)
-            await _revoke(bus, site, but=record.id)
+            await _revoke(bus, site, records)
             typer.echo(f"# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
             typer.echo(f"fedbus site join {url} --token {token} --data FILE")
     errors.print("Send each site its line privately. A token cannot be shown again.", soft_wrap=True)
@@ -73,15 +74,17 @@ async def list_sites() -> None:
 async def revoke(name: Annotated[str, typer.Argument(help="Name of the site.")]) -> None:
     """Shut a site out within two seconds. A run goes on if its quorum allows, and else waits for a new invitation."""
     async with connected("token", writes=True) as bus:
-        if name not in invited_sites(await bus.tokens.all(), datetime.now(UTC)):
+        records = await bus.tokens.all()
+        if name not in invited_sites(records, datetime.now(UTC)):
             raise WrongUsageError(f"there is no site {name!r}", hint="fedbus site list")
-        await _revoke(bus, name)
+        await _revoke(bus, name, records)
     console.print(f"{name} is revoked; to let it in again: fedbus site invite {name}")
 
 
-async def _revoke(bus: Bus, site: str, *, but: str = "") -> None:
-    for record in await bus.tokens.all():
-        if record.site == site and record.revoked is None and record.id != but:
+async def _revoke(bus: Bus, site: str, records: list[TokenRecord]) -> None:
+    """Revoke the site's tokens among ``records``. Callers read these once, because each record takes a request."""
+    for record in records:
+        if record.site == site and record.revoked is None:
             await bus.tokens.revoke(record.id)
 
 
