@@ -8,6 +8,7 @@ from pathlib import Path
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
+from fedbus.bus.process.tls import client_context
 
 TRYING_AGAIN = "; trying again"
 """End of the log lines of a client that cannot join its gateway. Commands that start clients search for it in the
@@ -65,7 +66,7 @@ class Address:
         if not self.url.startswith("https:"):
             return None
         try:
-            return ssl.create_default_context(cafile=str(self.authority) if self.authority else None)
+            return client_context(self.authority)
         except OSError as error:
             raise AuthorityUnusableError(
                 f"cannot trust {self.authority}: {error.strerror or error}",

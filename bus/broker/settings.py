@@ -11,6 +11,7 @@ from pydantic import Field, SecretStr, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from fedbus.bus.process.logs import without_login
+from fedbus.bus.process.tls import client_context
 from fedbus.bus.schemas.payload import OPERATOR
 
 DEFAULT_BROKER_PORT = 4222
@@ -144,7 +145,7 @@ class BusSettings(BaseSettings):
         """
         if self.ca is None and self.cert is None:
             return None
-        context = ssl.create_default_context(cafile=str(self.ca) if self.ca else None)
+        context = client_context(self.ca)
         if self.cert is not None:
             context.load_cert_chain(self.cert, self.key)
         return context

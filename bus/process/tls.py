@@ -1,0 +1,21 @@
+"""Check the certificates of servers in the same way on every version of Python."""
+
+from __future__ import annotations
+
+import ssl
+from pathlib import Path
+
+
+def client_context(authority: Path | None) -> ssl.SSLContext:
+    """Return TLS settings that trust the authority in this PEM file, or else the authorities of the system.
+
+    Python 3.13 also demands that certificates follow RFC 5280 to the letter. That refuses the authorities of some
+    corporate proxies, which browsers and earlier versions of Python accept (python/cpython#133564). Signatures, dates
+    and host names are checked without it.
+
+    Raises:
+        OSError: the file is missing or is not PEM.
+    """
+    context = ssl.create_default_context(cafile=authority)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
