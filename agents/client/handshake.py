@@ -8,6 +8,7 @@ import os
 import ssl
 from collections.abc import AsyncIterator
 from http import HTTPStatus
+from typing import Protocol
 
 from websockets import InvalidStatus
 from websockets.asyncio.client import ClientConnection, connect
@@ -35,7 +36,8 @@ PROBE_S = 10.0
 """Seconds for ``check_reachable``, including the connection."""
 PROBE_ENGINE = "none: checks whether the gateway is reachable"
 """Name of the engine that ``check_reachable`` reports, because it does not train."""
-_FATAL_CODES = frozenset({"token", "role", "name_taken", "version"})
+_TOKEN_CODES = frozenset({"token", "role"})
+_FATAL_CODES = _TOKEN_CODES | {"name_taken", "version"}
 """Error codes of refusals that a retry does not change."""
 _FATAL_STATUSES: dict[int, str] = {
     HTTPStatus.UPGRADE_REQUIRED: "the proxy does not forward WebSocket upgrades",
@@ -54,27 +56,55 @@ class GatewayRefusedError(FedbusError):
     code = "gateway_refused"
 
 
+class TokenRefusedError(GatewayRefusedError):
+    """The client's token is wrong, has ended, or does not allow training."""
+
+
+class UpgradeRefusedError(GatewayRefusedError):
+    """The WebSocket was not opened, because of a setting of the proxy or the gateway that its operator can correct."""
+
+
+class Socket(Protocol):
+    """The part of a WebSocket with which a client exchanges frames."""
+
+    async def send(self, message: str | bytes, /) -> None:
+        """Send a text frame or a binary one."""
+
+    async def recv(self) -> str | bytes:
+        """Return the next frame."""
+
+
+class _ConnectDirectly(connect):
+    """Follows no redirection, such as that of a proxy to its login, because the first frame contains the token."""
+
+    def process_redirect(self, exc: Exception) -> Exception:
+        return exc
+
+
 @contextlib.asynccontextmanager
-async def open_socket(url: str, tls: ssl.SSLContext | None) -> AsyncIterator[ClientConnection]:
+async def open_socket(
+    url: str, tls: ssl.SSLContext | None, *, follows_redirects: bool = True
+) -> AsyncIterator[ClientConnection]:
     """Keep a WebSocket to the gateway open within the block.
 
     Raises:
-        GatewayRefusedError: a proxy drops the upgrade, or the gateway does not serve the host name.
+        UpgradeRefusedError: a proxy drops the upgrade, or the gateway does not serve the host name.
         OSError, TimeoutError, websockets.WebSocketException: the gateway is unreachable.
     """
     proxy = websocket_proxy(url)
+    opening = connect if follows_redirects else _ConnectDirectly
     try:
-        async with connect(
+        async with opening(
             url, ssl=tls, proxy=proxy, compression=None, max_size=2 * MAX_TEXT_BYTES, close_timeout=CLOSE_S
         ) as socket:
             yield socket
     except InvalidStatus as error:
         if (cause := _FATAL_STATUSES.get(error.response.status_code)) is None:
             raise
-        raise GatewayRefusedError(cause, hint='see "Behind a proxy" in docs/deployment.md') from None
+        raise UpgradeRefusedError(cause, hint='see "Behind a proxy" in docs/deployment.md') from None
 
 
-async def send_hello(socket: ClientConnection, hello: Hello, url: str, *, needs_protection: bool = False) -> Welcome:
+async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection: bool = False) -> Welcome:
     """Send ``hello`` to the gateway at ``url``, and return its ``welcome``.
 
     With ``needs_protection``, a gateway of a version without protected runs does not match the client.
@@ -93,7 +123,8 @@ async def send_hello(socket: ClientConnection, hello: Hello, url: str, *, needs_
     answer = parse_server_message(frame)
     if isinstance(answer, ErrorMessage):
         if answer.code in _FATAL_CODES:
-            raise GatewayRefusedError(
+            refusal = TokenRefusedError if answer.code in _TOKEN_CODES else GatewayRefusedError
+            raise refusal(
                 answer.message,
                 hint="check --gateway, --token and the client's name, and that both have the same version",
             )

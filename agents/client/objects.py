@@ -13,7 +13,8 @@ from pathlib import Path
 
 import httpx
 
-from fedbus.agents.runtime.address import Address, GatewayUnreachableError
+from fedbus.agents.runtime.address import Address, GatewayUnreachableError, why_unreachable
+from fedbus.agents.runtime.gateway_connection import ForeignAnswerError, RequestRefusedError, check_status
 from fedbus.agents.runtime.machine import cache_folder, uses_proxy
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.files import sha256_of
@@ -141,11 +142,11 @@ class ClientObjects:
                 try:
                     await self._download(ref, part)
                     break
-                except httpx.HTTPError as error:
+                except (httpx.HTTPError, GatewayUnreachableError) as error:
                     # Count only attempts without progress, so that downloads succeed over an unreliable network.
                     attempt = 0 if _size(part) > size_before else attempt + 1
                     if attempt == MAX_IDLE_ATTEMPTS:
-                        raise GatewayUnreachableError(f"cannot fetch {ref.sha256}: {error!r}") from None
+                        raise GatewayUnreachableError(f"cannot fetch {ref.sha256}: {why_unreachable(error)}") from None
                     await asyncio.sleep(0.1 * 2**attempt)
             digest = sha256_of(part) if ref.size <= INLINE_BYTES else await asyncio.to_thread(sha256_of, part)
             if digest != ref.sha256:
@@ -158,9 +159,12 @@ class ClientObjects:
         offset = _size(part)
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         async with self._http.stream("GET", f"/objects/{ref.sha256}", headers=headers) as answer:
-            if answer.status_code in (401, 403, 404):
-                raise ObjectMissingError(f"the gateway refuses to send {ref.sha256} (status {answer.status_code})")
-            answer.raise_for_status()
+            try:
+                await check_status(answer)
+            except RequestRefusedError as error:
+                raise ObjectMissingError(f"the gateway refuses to send {ref.sha256} (status {error.status})") from None
+            if answer.headers.get("content-type", "").startswith("text/html"):
+                raise ForeignAnswerError(answer.status_code, "it is a web page")
             with part.open("ab" if answer.status_code == 206 else "wb") as file:
                 # With a chunk size, httpx would collect data and lose an incomplete chunk with the connection.
                 async for block in answer.aiter_bytes():

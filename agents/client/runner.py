@@ -11,9 +11,8 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 
 import websockets
-from websockets.asyncio.client import ClientConnection
 
-from fedbus.agents.client.handshake import CLOSE_S, open_socket, send_hello
+from fedbus.agents.client.handshake import CLOSE_S, Socket, UpgradeRefusedError, open_socket, send_hello
 from fedbus.agents.client.settings import REFUSED_RUN
 from fedbus.agents.client.trainer import TaskGivenUpError, Trainer
 from fedbus.agents.client.uploader import Uploader
@@ -42,7 +41,7 @@ from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.privacy.seals import StatementError
-from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS
+from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS, TaskAssigned
 from fedbus.agents.runtime.address import TRYING_AGAIN, Address, why_unreachable
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
@@ -138,6 +137,7 @@ class Client:
         self._chunk_bytes = MAX_CHUNK_BYTES
         self._to_upload = asyncio.Event()
         self._uploading_at: asyncio.TimerHandle | None = None
+        self._has_joined = False
         self._reminder = ThrottledLog(log.warning)
         self.accepted = 0
         """Number of updates that the gateway has accepted."""
@@ -167,7 +167,10 @@ class Client:
                 self._reminder.waits(
                     f"no gateway at {without_login(self._url)}: {why_unreachable(error)}{TRYING_AGAIN}"
                 )
-            except ProtocolError as error:
+            except (ProtocolError, UpgradeRefusedError) as error:
+                # An address that has worked is right. Its operator will repair the proxy.
+                if isinstance(error, UpgradeRefusedError) and not self._has_joined:
+                    raise
                 url = without_login(self._url)
                 self._reminder.waits(f"cannot join the gateway at {url}: {error.message}{TRYING_AGAIN}")
             if time.monotonic() - began > LAST_PAUSE_S:
@@ -194,9 +197,9 @@ class Client:
 
     async def _connect(self) -> None:
         async with open_socket(self._url, self._tls) as socket:
-            await self._use_connection(socket)
+            await self._exchange(socket)
 
-    async def _use_connection(self, socket: ClientConnection) -> None:
+    async def _exchange(self, socket: Socket) -> None:
         """Join the gateway, and exchange messages until the connection ends."""
         # ``several`` allows frames with several messages, and ``objects`` allows objects that were not requested.
         hello = Hello(
@@ -212,6 +215,7 @@ class Client:
             protection=True,
         )
         welcome = await send_hello(socket, hello, self._url, needs_protection=self._needs_protection)
+        self._has_joined = True
         for lease in set(self._held) - set(welcome.resumed):
             self._drop(lease)
         self._requested = 0
@@ -238,7 +242,7 @@ class Client:
                     await _send_leave(socket)
                 raise
 
-    async def _read(self, socket: ClientConnection, timeout_s: float) -> None:
+    async def _read(self, socket: Socket, timeout_s: float) -> None:
         while True:
             try:
                 async with asyncio.timeout(timeout_s):
@@ -266,10 +270,11 @@ class Client:
                 self._drop(message.lease)
             case ErrorMessage():
                 log.warning("the gateway refused a message: %s (%s)", message.message, message.code)
+                self._uploader.receive_error(message)
             case _:
                 pass
 
-    async def _write(self, socket: ClientConnection) -> None:
+    async def _write(self, socket: Socket) -> None:
         while True:
             await socket.send((await self._outbox.get()).model_dump_json())
 
@@ -313,9 +318,12 @@ class Client:
             log.warning("cannot train the task of %s: %s", task.user, error.message)
         elif task.run not in self._refused_runs:
             self._refused_runs.add(task.run)
-            log.warning("%s %s: %s", REFUSED_RUN, task.run, error.message)
+            self._log_refusal(task.run, error.message)
         self._outbox.put_nowait(TaskFailed(lease=assignment.lease, reason=error.message[:500], refuses_run=refuses_run))
         self._drop(assignment.lease)
+
+    def _log_refusal(self, run: str, reason: str) -> None:
+        log.warning("%s %s: %s", REFUSED_RUN, run, reason)
 
     def _upload_soon(self) -> None:
         """Upload finished updates at once if no task waits for its training, else after at most ``BATCH_S`` seconds."""
@@ -372,7 +380,7 @@ class Client:
         if not work.revoked:
             self._outbox.put_nowait(ProgressMessage(lease=work.assignment.lease, **asdict(now)))
 
-    async def _upload_all(self, socket: ClientConnection, group: asyncio.TaskGroup) -> None:
+    async def _upload_all(self, socket: Socket, group: asyncio.TaskGroup) -> None:
         """Upload finished updates: small ones in parallel, and large ones one after the other."""
         while True:
             self._to_upload.clear()
@@ -387,18 +395,22 @@ class Client:
                     await upload
             await self._to_upload.wait()
 
-    async def _upload(self, socket: ClientConnection, work: Work, finished: TaskUpload) -> None:
+    async def _upload(self, socket: Socket, work: Work, finished: TaskUpload) -> None:
         lease = work.assignment.lease
         answer = await self._uploader.upload(
             socket, lease, finished, chunk_bytes=self._chunk_bytes, is_revoked=lambda: work.revoked
         )
         if isinstance(answer, UploadAccepted):
             self.accepted += 1
-        elif isinstance(answer, UploadRejected) and answer.code in HARMLESS_REJECTIONS:
-            log.info("update of %s not needed: %s (%s)", work.assignment.task.user, answer.reason, answer.code)
         elif isinstance(answer, UploadRejected):
-            log.warning("update of %s rejected: %s (%s)", work.assignment.task.user, answer.reason, answer.code)
+            self._log_rejection(work.assignment.task, answer)
         self._drop(lease)
+
+    def _log_rejection(self, task: TaskAssigned, rejection: UploadRejected) -> None:
+        if rejection.code in HARMLESS_REJECTIONS:
+            log.info("update of %s not needed: %s (%s)", task.user, rejection.reason, rejection.code)
+        else:
+            log.warning("update of %s rejected: %s (%s)", task.user, rejection.reason, rejection.code)
 
 
 class _ClosedByGateway(Exception):
@@ -411,7 +423,7 @@ async def _ping(outbox: asyncio.Queue[Frozen], every_s: float) -> None:
         outbox.put_nowait(Ping())
 
 
-async def _send_leave(socket: ClientConnection) -> None:
+async def _send_leave(socket: Socket) -> None:
     """Tell the gateway that this client stops, so that it gives the tasks to other clients at once."""
     with contextlib.suppress(OSError, TimeoutError, websockets.WebSocketException):
         async with asyncio.timeout(CLOSE_S):

@@ -7,10 +7,9 @@ import hashlib
 import time
 from collections.abc import Callable
 
-from websockets.asyncio.client import ClientConnection
-
-from fedbus.agents.client.handshake import ANSWER_S
+from fedbus.agents.client.handshake import ANSWER_S, Socket
 from fedbus.agents.core.client_protocol.messages import (
+    ErrorMessage,
     ProgressMessage,
     ServerMessage,
     UploadAccepted,
@@ -31,6 +30,10 @@ SLOWEST_STORE = 1e6
 """Bytes a second that a busy gateway is expected to check and store. Heartbeats detect a lost connection earlier."""
 REPORT_EVERY_S = 1.0
 """Seconds between two reports that a long upload advances. The round stays open meanwhile."""
+FIRST_PAUSE_S, LAST_PAUSE_S = 1.0, 8.0
+"""Seconds before an upload begins again that the gateway could not take. The pause doubles with each attempt."""
+_BEGIN_AGAIN = frozenset({"spool", "busy", "unknown_upload", "upload_number", "bad_offset", "incomplete"})
+"""Codes of errors after which a new ``upload.begin`` can succeed. The gateway then names the offset to continue at."""
 
 
 class Uploader:
@@ -49,9 +52,20 @@ class Uploader:
         if (answers := self._answers.get(message.upload)) is not None:
             answers.put_nowait(message)
 
+    def receive_error(self, error: ErrorMessage) -> None:
+        """Pass an error of the gateway to the upload that it ends, which would otherwise wait for its verdict."""
+        if error.upload is None:
+            # Earlier gateways do not name the upload in these two errors. To begin another one again does no harm.
+            concerned = list(self._answers) if error.code in ("spool", "busy") else []
+        else:
+            concerned = [error.upload] if error.code in (*_BEGIN_AGAIN, "unknown_lease") else []
+        for number in concerned:
+            if (answers := self._answers.get(number)) is not None:
+                answers.put_nowait(error)
+
     async def upload(
         self,
-        socket: ClientConnection,
+        socket: Socket,
         lease: str,
         finished: TaskUpload,
         *,
@@ -59,6 +73,8 @@ class Uploader:
         is_revoked: Callable[[], bool],
     ) -> UploadAccepted | UploadRejected | None:
         """Send one update and return the gateway's verdict, or None if the task was revoked meanwhile.
+
+        While the gateway is busy or its disk is full, the upload begins again after growing pauses.
 
         Args:
             socket: the connection to the gateway.
@@ -72,6 +88,22 @@ class Uploader:
             websockets.ConnectionClosed: the connection was lost. Another call for the same lease resumes an upload
                 in chunks, and repeats any other.
         """
+        pause_s = FIRST_PAUSE_S
+        while True:
+            answer = await self._attempt(socket, lease, finished, chunk_bytes, is_revoked)
+            if isinstance(answer, UploadAccepted | UploadRejected):
+                return answer
+            if not (isinstance(answer, ErrorMessage) and answer.code in _BEGIN_AGAIN):
+                return None
+            await asyncio.sleep(pause_s)
+            if is_revoked():
+                return None
+            pause_s = min(LAST_PAUSE_S, 2 * pause_s)
+
+    async def _attempt(
+        self, socket: Socket, lease: str, finished: TaskUpload, chunk_bytes: int, is_revoked: Callable[[], bool]
+    ) -> ServerMessage:
+        """Send an update under a new number, and return the gateway's last answer."""
         self._number += 1
         number, size = self._number, len(finished.data)
         answers = self._answers[number] = asyncio.Queue()
@@ -108,7 +140,7 @@ class Uploader:
                 crash_point("client.committed")
             answer = await _next(answers, wait_s)
         self._answers.pop(number, None)
-        return answer if isinstance(answer, UploadAccepted | UploadRejected) else None
+        return answer
 
 
 async def _next(answers: asyncio.Queue[ServerMessage], wait_s: float) -> ServerMessage:

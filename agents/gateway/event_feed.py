@@ -10,10 +10,12 @@ from starlette.responses import PlainTextResponse
 from starlette.types import Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
 from fedbus.agents.core.schemas.events import Progress, RunStarted
 from fedbus.agents.gateway.access import GRANT, address_of, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.helpers import run_of_helper
+from fedbus.agents.gateway.revisions import has_first_revision
 from fedbus.bus.client import CaughtUp
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of, filter_of
@@ -75,7 +77,7 @@ class EventFeed:
                         return
                     await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
                     if scope["method"] != "HEAD":
-                        await self._feed(run, int(since), grant, token_ended, receive, send)
+                        await self._feed(run, int(since), scope, token_ended, receive, send)
                     else:
                         await send({"type": "http.response.body", "body": b""})
             except AccessRefusedError as error:
@@ -93,12 +95,12 @@ class EventFeed:
         return not waits and await self._bus.find(filter_of(RunStarted, run=run)) is None
 
     async def _feed(
-        self, run: str, since: int, grant: Grant, token_ended: asyncio.Event, receive: Receive, send: Send
+        self, run: str, since: int, scope: Scope, token_ended: asyncio.Event, receive: Receive, send: Send
     ) -> None:
         queue: asyncio.Queue[str] = asyncio.Queue(CAPACITY)
         async with (
-            background(self._queue_events(run, since, grant, queue)),
-            background(self._queue_progress(run, grant, queue)),
+            background(self._queue_events(run, since, scope, queue)),
+            background(self._queue_progress(run, scope[GRANT], queue)),
             background(_write(queue, send)),
         ):
             disconnected = asyncio.create_task(_disconnected(receive))
@@ -111,7 +113,9 @@ class EventFeed:
         if not disconnected.done() or disconnected.cancelled():
             await send({"type": "http.response.body", "body": b"", "more_body": False})
 
-    async def _queue_events(self, run: str, since: int, grant: Grant, queue: asyncio.Queue[str]) -> None:
+    async def _queue_events(self, run: str, since: int, scope: Scope, queue: asyncio.Queue[str]) -> None:
+        grant: Grant = scope[GRANT]
+        is_reduced = bool(grant.site or grant.helper) and has_first_revision(scope)
         async with self._bus.follow(events_of(run), after=since) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
@@ -121,7 +125,10 @@ class EventFeed:
                     continue
                 # The reader may request the event's objects next. The gateway must know by then which ones are secret.
                 await self._driver.reached(item.sequence, within_s=LAG_S)
-                await queue.put(f"id: {item.sequence}\ndata: {item.event.to_json().decode()}\n\n")
+                body = item.event.to_json()
+                text = first_vocabulary().reduce_event(body) if is_reduced else body.decode()
+                if text is not None:
+                    await queue.put(f"id: {item.sequence}\ndata: {text}\n\n")
 
     async def _queue_progress(self, run: str, grant: Grant, queue: asyncio.Queue[str]) -> None:
         async with self._bus.subscribe_live(Progress, run=run) as items:

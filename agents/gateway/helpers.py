@@ -33,6 +33,7 @@ from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS, HelpedRuns
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.request_body import InvalidRequestError, read_bytes
+from fedbus.agents.gateway.revisions import readable_json
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to
@@ -93,8 +94,11 @@ async def when_changed(
 ) -> Response:
     """Return a list of open runs. Wait up to ``WAIT_S`` seconds while the SHA-256 of its JSON is ``?known=``."""
 
+    def body() -> bytes:
+        return readable_json(listed(), request.scope).encode()
+
     async def changed() -> None:
-        while hashlib.sha256(listed().model_dump_json().encode()).hexdigest() == request.query_params.get("known"):
+        while hashlib.sha256(body()).hexdigest() == request.query_params.get("known"):
             await driver.open_runs_changed.wait()
 
     with contextlib.suppress(TimeoutError):
@@ -102,7 +106,7 @@ async def when_changed(
             await run_until(stop, changed())
     if stop.is_set():
         return PlainTextResponse("the gateway is stopping\n", 503)
-    return Response(listed().model_dump_json(), media_type=JSON_TYPE)
+    return Response(body(), media_type=JSON_TYPE)
 
 
 class HelperPaths:

@@ -14,6 +14,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
+from fedbus.agents.core.client_protocol.vocabulary import REVISION
 from fedbus.agents.core.learning.score_sums import fits_classes
 from fedbus.agents.core.schemas.events import (
     MAX_JOINS,
@@ -81,7 +82,8 @@ class SitePaths:
 
         def listed() -> SiteRuns:
             summary, runs = self._presence.summaries.get(site), self._driver.runs.with_site(site)
-            return SiteRuns(site=site, runs=runs[:MAX_LISTED_RUNS], summary=summary.sha256 if summary else None)
+            digest = summary.sha256 if summary else None
+            return SiteRuns(site=site, runs=runs[:MAX_LISTED_RUNS], summary=digest, revision=REVISION)
 
         return await when_changed(request, listed, self._driver, self._stop)
 

@@ -11,7 +11,6 @@ import contextlib
 import logging
 from collections import Counter
 from collections.abc import Callable
-from datetime import UTC, datetime
 from functools import partial
 from http import HTTPStatus
 
@@ -39,11 +38,12 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.protection import Statement
 from fedbus.agents.helper.folder import HelperFolder, HelperFolderError, StoredRun
-from fedbus.agents.helper.gateway import FeedEvent, Gateway, HelperRefusedError
+from fedbus.agents.helper.gateway import Gateway
 from fedbus.agents.runtime.address import GatewayUnreachableError
-from fedbus.bus.errors import FedbusError, MalformedEventError
+from fedbus.agents.runtime.gateway_connection import FeedEvent, RequestRefusedError
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.schemas.envelope import Stored, parse_event
+from fedbus.bus.schemas.envelope import Stored
 
 MAX_HELD_BYTES = 1 << 30
 """Most bytes of events about the unfinished rounds of a run. A user's task and update have about 3,000."""
@@ -56,37 +56,26 @@ async def follow_run(gateway: Gateway, folder: HelperFolder, run: str, noise_sou
     """Help in a run until it has finished, and then delete its key. Return at once if the run is not for this helper.
 
     Raises:
-        GatewayUnreachableError, HelperRefusedError, OSError: a request or the disk failed. Call the function again.
+        GatewayUnreachableError, RequestRefusedError, OSError: a request or the disk failed. Call the function again.
     """
     async with contextlib.aclosing(gateway.events(run)) as feed:
         try:
             first = await anext(feed)
-        except HelperRefusedError as error:
+        except RequestRefusedError as error:
             if error.status == HTTPStatus.NOT_FOUND:
                 return
             raise
         followed: _FollowedRun | None = None
         while followed is None and first is not None:
             # Events before the run's start have no effect.
-            if (stored := _parsed(first, run)) is not None and isinstance(started := stored.event.data, RunStarted):
+            if isinstance(started := first.stored.event.data, RunStarted):
                 if not has_helper(started, folder.name):
                     return
-                followed = _FollowedRun(gateway, folder, started, stored.event.id, noise_source)
+                followed = _FollowedRun(gateway, folder, started, first.stored.event.id, noise_source)
             else:
                 first = await anext(feed)
         while followed is not None and await followed.take(await anext(feed)):
             pass
-
-
-def _parsed(item: FeedEvent, run: str) -> Stored | None:
-    """Return the event, or None if it is malformed or about another run."""
-    try:
-        event = parse_event(item.body)
-    except MalformedEventError as error:
-        log.warning("skipped an event; is the gateway newer than this helper? %.300s", error, extra={"run": run})
-        return None
-    # The feed does not have the broker's time, and the helper's rules do not use it.
-    return Stored(item.sequence, datetime.now(UTC), event) if event.data.run == run else None
 
 
 class _FollowedRun:
@@ -107,14 +96,13 @@ class _FollowedRun:
 
     async def take(self, item: FeedEvent | None) -> bool:
         """Apply the next item of the feed, and send what is due. Return False if the run has finished."""
-        stored = item and _parsed(item, self._started.run)
-        if stored and isinstance(stored.event.data, RunFinished):
+        if item is not None and isinstance(finished := item.stored.event.data, RunFinished):
             if self._folder.delete(self._place):
-                self._log(logging.INFO, f"the run is {stored.event.data.status}; deleted its key and its journal")
+                self._log(logging.INFO, f"the run is {finished.status}; deleted its key and its journal")
             return False
         is_reported = self._is_caught_up and bool(self._problem)
         self._is_caught_up |= item is None
-        self._problem = self._problem or await self._apply(item, stored)
+        self._problem = self._problem or await self._apply(item)
         if self._problem:
             # The helper goes on reading, to delete the key at the run's end.
             self._rules = self._stored = None
@@ -123,7 +111,7 @@ class _FollowedRun:
                 self._log(logging.ERROR, f"not answering for this run: {self._problem}")
         return True
 
-    async def _apply(self, item: FeedEvent | None, stored: Stored | None) -> str:
+    async def _apply(self, item: FeedEvent | None) -> str:
         """Apply an item of the feed. Return the problem if the helper must give the run up, or else an empty text."""
         try:
             if self._stored is None:
@@ -131,13 +119,13 @@ class _FollowedRun:
             if item is None:
                 await self._join()
                 await self._act()
-            elif stored is not None:
-                self._fold(stored, len(item.body))
-                if self._is_caught_up and isinstance(stored.event.data, RoundClosed | SealsChecked):
+            else:
+                self._fold(item.stored, item.size)
+                if self._is_caught_up and isinstance(item.stored.event.data, RoundClosed | SealsChecked):
                     await self._act()
         except (GatewayUnreachableError, OSError):
             raise
-        except HelperRefusedError as error:
+        except RequestRefusedError as error:
             if error.status not in (HTTPStatus.BAD_REQUEST, HTTPStatus.CONFLICT):
                 raise
             return error.message

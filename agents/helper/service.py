@@ -5,41 +5,27 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import time
 from collections.abc import Callable
+from http import HTTPStatus
 
 from fedbus.agents.helper.folder import HelperFolder, stored_runs
 from fedbus.agents.helper.followed_run import NoiseSource, follow_run
-from fedbus.agents.helper.gateway import HelperRefusedError, connected
+from fedbus.agents.helper.gateway import connected
 from fedbus.agents.runtime.address import Address, AuthorityUnusableError, GatewayUnreachableError, certificate_problem
-from fedbus.bus.process.logs import ThrottledLog, without_login
+from fedbus.agents.runtime.gateway_connection import (
+    FIRST_PAUSE_S,
+    MAX_RUNS,
+    ForeignAnswerError,
+    RequestRefusedError,
+    Retries,
+)
+from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.values import NAME_PATTERN
 
-MAX_RUNS = 16
-"""Most runs that a helper follows at once. By default, a gateway allows a token so many feeds of events."""
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 10.0
-"""Seconds before another attempt. The pause doubles with each failure in a row."""
 MAX_REFUSALS = 6
 """Refusals of the token in a row after which the helper ends. A new token takes a second to reach the gateway."""
 log = logging.getLogger(__name__)
-
-
-class Retries:
-    """Logs failures and waits after them."""
-
-    def __init__(self, run: str | None = None) -> None:
-        self._log = ThrottledLog(lambda line: log.warning("%s; trying again", line, extra={"run": run}))
-        self._pause_s, self._began = FIRST_PAUSE_S, time.monotonic()
-
-    async def pause(self, reason: str) -> None:
-        """Wait before the next attempt. The pauses begin anew after an attempt that lasted long."""
-        if time.monotonic() - self._began > LONGEST_PAUSE_S:
-            self._pause_s = FIRST_PAUSE_S
-            self._log.over()
-        self._log.waits(reason)
-        await asyncio.sleep(self._pause_s)
-        self._pause_s, self._began = min(LONGEST_PAUSE_S, 2 * self._pause_s), time.monotonic()
 
 
 class Helper:
@@ -56,6 +42,7 @@ class Helper:
         self._find, self._folder, self._noise_source = find, folder, noise_source
         self._followed: set[str] = set()
         self._waiting: list[str] = []
+        self._was_connected = False
         self._unchecked = {run for run in stored_runs(folder.path).values() if NAME_PATTERN.fullmatch(run)}
         """Runs in the folder that may have finished while the helper was not running."""
 
@@ -63,7 +50,7 @@ class Helper:
         """Help in all runs that name this helper, until cancelled.
 
         Raises:
-            HelperRefusedError: the gateway has refused the token ``MAX_REFUSALS`` times in a row.
+            RequestRefusedError: the gateway has refused the token ``MAX_REFUSALS`` times in a row.
             AuthorityUnusableError: the file of the certificate authority cannot be read.
         """
         try:
@@ -81,6 +68,7 @@ class Helper:
                 async with connected(address, self._folder.name) as gateway:
                     while True:
                         listed, refusals = await gateway.runs(known), 0
+                        self._was_connected = True
                         if known is None:
                             log.info("connected to %s; waiting for runs that name the helper", url)
                         wanted = dict.fromkeys([*listed.runs, *sorted(self._unchecked)])
@@ -93,14 +81,20 @@ class Helper:
                         known = listed
                         # This limits the requests to a gateway that does not wait for a change.
                         await asyncio.sleep(FIRST_PAUSE_S)
-            except (GatewayUnreachableError, HelperRefusedError) as error:
-                refusals = refusals + 1 if isinstance(error, HelperRefusedError) and error.concerns_token else 0
+            except (GatewayUnreachableError, RequestRefusedError) as error:
+                refusals = refusals + 1 if self._is_refusal(error) else 0
                 if refusals >= MAX_REFUSALS:
                     error.hint = (
                         f"ask the operator for a token: fedbus token create --role help --name {self._folder.name}"
                     )
                     raise
                 await retries.pause(f"cannot use {url}: {error.message}")
+
+    def _is_refusal(self, error: RequestRefusedError | GatewayUnreachableError) -> bool:
+        """Return whether an error denies access. That of another server counts only if the address has never worked."""
+        if isinstance(error, ForeignAnswerError) and not self._was_connected:
+            return error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+        return isinstance(error, RequestRefusedError) and error.concerns_token
 
     def _start_waiting(self, group: asyncio.TaskGroup) -> None:
         """Begin to follow the waiting runs, as far as ``MAX_RUNS`` allows."""
@@ -116,7 +110,7 @@ class Helper:
                 async with connected(self._find(), self._folder.name) as gateway:
                     await follow_run(gateway, self._folder, run, self._noise_source)
                 break
-            except (GatewayUnreachableError, HelperRefusedError) as error:
+            except (GatewayUnreachableError, RequestRefusedError) as error:
                 await retries.pause(error.message)
             except OSError as error:
                 await retries.pause(f"cannot use {self._folder.path}: {error.strerror}")
@@ -135,7 +129,7 @@ async def until_needed(address: Address, name: str) -> None:
                 while not known.runs:
                     known = await gateway.runs(known)
                 return
-        except (GatewayUnreachableError, HelperRefusedError) as error:
+        except (GatewayUnreachableError, RequestRefusedError) as error:
             if certificate_problem(error):
                 return
         except AuthorityUnusableError:

@@ -219,8 +219,18 @@ class GatewayCore:
                     if connection.open:
                         self.updates.begin(connection, begin, data, now)
         except ProtocolError as error:
-            self.presence.refuse(connection, error, now)
+            self.presence.refuse(connection, error, now, *_upload_of(step))
         return connection
+
+
+def _upload_of(step: FrameEffect) -> tuple[str | None, int | None]:
+    """Return the lease and the number of the upload that waits for an effect, so that an error can name them."""
+    match step:
+        case OpenUpload(upload) | WriteChunk(upload):
+            return upload.lease.id, upload.number
+        case AwaitSequence(_, _, begin, _):
+            return begin.lease, begin.upload
+    return None, None
 
 
 def _no_hello() -> ProtocolError:

@@ -134,3 +134,4 @@ class SiteRuns(Frozen):
     site: Name = Field(description="name of the site, from its token")
     runs: tuple[Name, ...] = Field(max_length=400, description="the open runs that name the site, oldest first")
     summary: Sha256 | None = Field(default=None, description="SHA-256 of the site's summary that the gateway has")
+    revision: int = optional(1, "revision of the gateway; 1 rejects what later versions have added to messages", ge=1)

@@ -10,47 +10,46 @@ import shutil
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import partial
-from http import HTTPStatus
 from pathlib import Path
 from typing import TypeVar
+
+from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.trainer import TaskGivenUpError
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, ProtectionRefusedError, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
 from fedbus.agents.core.privacy.seals import StatementError
-from fedbus.agents.core.schemas.events import (
-    ModelPublished,
-    RunFinished,
-    RunStarted,
-    TaskAssigned,
-    UserEvaluated,
-    UserJoined,
-)
+from fedbus.agents.core.schemas.events import RunFinished, TaskAssigned, UserJoined
 from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.helper.gateway import HelperRefusedError
-from fedbus.agents.tools.sites.connection import SiteGateway, patiently
+from fedbus.agents.runtime.address import GatewayUnreachableError
+from fedbus.agents.runtime.gateway_connection import RequestRefusedError, patiently
+from fedbus.agents.tools.sites.connection import SiteGateway
 from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.participant import Participant
+from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
+from fedbus.agents.tools.sites.study import describe_study
 from fedbus.artifacts.code_manifest import parse_manifest
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.memory.log import EventLog
+from fedbus.bus.errors import FedbusError, ObjectCorruptError
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.envelope import Stored, parse_event
+from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
 T = TypeVar("T")
+M = TypeVar("M", bound=BaseModel)
 WORK = ".work-"
 """Start of the name of a run's private folder. It exists from the site's consent until the model is exported."""
 REMIND_EVERY_S = 60.0
 """Seconds after which the site says that a step is still running. The pause then doubles."""
+CHECK_EVERY_S = 0.5
+"""Seconds between two checks whether a task that waits for its event is revoked."""
+_UPGRADE = "if the coordinator has a later version of fedbus, install that one"
 log = logging.getLogger(__name__)
 
 
@@ -72,44 +71,55 @@ class FollowedRun:
     """A run of a site. After a problem, the site stays out of it until the site is started again.
 
     Attributes:
+        feed: the run's events.
         problem: why the site does not take part.
     """
 
     def __init__(self, site: SiteContext, run: str) -> None:
-        self._site, self._run = site, run
-        self._events = EventLog(lambda: datetime.now(UTC))
-        self._started: RunStarted | None = None
-        self._work = Path()
-        self._unscored: dict[int, Ref] = {}
-        self._finished: RunFinished | None = None
+        self._site = site
+        self._run = run
         self._participant: Participant | None = None
-        self._caught_up, self._changed, self._decided = asyncio.Event(), asyncio.Event(), asyncio.Event()
-        self._busy, self._is_stopped = asyncio.Lock(), False
+        self._busy = asyncio.Lock()
+        self._decided = asyncio.Event()
+        """Is set when the site has joined the run or left it."""
+        self._is_stopped = False
+        self._is_outdated = False
+        """Whether the run has ended here because the coordinator has lost its events."""
         self._loop = asyncio.get_running_loop()
+        self.feed = RunFeed(site.gateway, run)
         self.problem: SiteProblemError | None = None
+
+    @property
+    def _work(self) -> Path:
+        # Another coordinator can have a run of the same name.
+        identity = hashlib.sha256(self.feed.start_id.encode()).hexdigest()[:12]
+        return self._site.folder / self._run / f"{WORK}{identity}"
 
     async def follow(self) -> RunFinished | None:
         """Take part until the run has finished and its model is exported. Return None after a problem.
 
         Raises:
-            HelperRefusedError: the gateway has no such run for this site, or refuses the token.
+            RunRewoundError: the coordinator has lost events of the run. Follow it with a new object.
+            RequestRefusedError: the gateway has no such run for this site, or refuses the token.
         """
         try:
-            async with background(patiently(self._read)):
-                await self._caught_up.wait()
+            async with background(self.feed.read()):
+                await self.feed.caught_up.wait()
                 try:
                     await self._take_part()
                 except Exception as error:
-                    if isinstance(error, HelperRefusedError) and error.concerns_token:
+                    if isinstance(error, RequestRefusedError) and error.concerns_token:
                         raise
                     self._fail(error)
-            if (problem := self.problem) is None:
-                return self._finished
-            refusal = UserJoined(
-                run=self._run, user=self._site.name, problem=problem.problem, column=problem.column[:200]
-            )
-            await self._post("joined", refusal.model_dump_json())
+                if self.problem is None:
+                    return self.feed.finished
+                # A refused message or a missing model can be the first sign of a restore, and is no problem then.
+                await self.feed.check_history()
+            await self._report(self.problem)
             return None
+        except (RunRewoundError, RequestRefusedError):
+            self._is_outdated = True
+            raise
         finally:
             self._is_stopped = True
             self._decided.set()
@@ -117,58 +127,55 @@ class FollowedRun:
                 self._participant.learner.close()
                 self._participant = None
 
-    async def _read(self) -> None:
-        async with contextlib.aclosing(self._site.gateway.events(self._run)) as feed:
-            async for item in feed:
-                if item is None:
-                    self._caught_up.set()
-                elif item.sequence > self._events.last_sequence:
-                    self._take(Stored(item.sequence, datetime.now(UTC), parse_event(item.body)))
-
-    def _take(self, stored: Stored) -> None:
-        self._events.restore(stored)
-        match data := stored.event.data:
-            case RunStarted():
-                # Another coordinator can have a run of the same name.
-                identity = hashlib.sha256(stored.event.id.encode()).hexdigest()[:12]
-                self._started, self._work = data, self._site.folder / self._run / f"{WORK}{identity}"
-                self._unscored[0] = data.base_model
-            case ModelPublished():
-                self._unscored[data.round] = data.model
-            case UserEvaluated():
-                self._unscored.pop(data.round, None)
-            case RunFinished():
-                self._finished = data
-        self._changed.set()
+    async def _report(self, problem: SiteProblemError) -> None:
+        refusal = UserJoined(run=self._run, user=self._site.name, problem=problem.problem, column=problem.column[:200])
+        try:
+            await self._site.gateway.send(refusal)
+        except RequestRefusedError as error:
+            if error.concerns_token:
+                raise
+            log.warning("%s: cannot tell the coordinator of the problem: %s", self._run, error.message)
 
     async def _take_part(self) -> None:
+        feed = self.feed
         participant = self._participant = await self._in_thread("reading the data", self._open)
-        if self._finished is None:
-            await self._post("joined", (joined := participant.joined).model_dump_json())
-            counts = (
-                f" with {joined.examples:,} examples, and {joined.held_out or 0:,} held out" if joined.examples else ""
-            )
-            log.info("%s: joined%s", self._run, counts)
+        if feed.finished is None:
+            await self._join(participant)
         self._decided.set()
-        while self._finished is None and self.problem is None:
-            self._changed.clear()
-            await (self._score_next(participant) if self._unscored else self._changed.wait())
-        if (finished := self._finished) is not None and self.problem is None:
-            log.info("%s: %s", self._run, ": ".join(filter(None, (finished.status, finished.reason))))
-            if finished.rounds:
-                export = partial(export_models, self._events, participant.run, participant.learner)
-                for number, out in (await self._in_thread("the export", export)).items():
-                    log.info("%s: the model of round %d is in %s", self._run, number, out)
-            shutil.rmtree(self._work)
+        while feed.finished is None and self.problem is None:
+            feed.changed.clear()
+            if feed.unscored:
+                await self._score_next(participant)
+            else:
+                await feed.changed.wait()
+        if feed.finished is not None and self.problem is None:
+            await self._finish(participant, feed.finished)
+
+    async def _join(self, participant: Participant) -> None:
+        for line in describe_study(participant.run):
+            log.info("%s: %s", self._run, line)
+        joined = participant.joined
+        await self._site.gateway.send(joined)
+        counts = f" with {joined.examples:,} examples, and {joined.held_out or 0:,} held out" if joined.examples else ""
+        log.info("%s: joined%s", self._run, counts)
+
+    async def _finish(self, participant: Participant, finished: RunFinished) -> None:
+        log.info("%s: %s", self._run, ": ".join(filter(None, (finished.status, finished.reason))))
+        if finished.rounds:
+            export = partial(export_models, self.feed.events, participant.run, participant.learner)
+            for number, out in (await self._in_thread("the export", export)).items():
+                log.info("%s: the model of round %d is in %s", self._run, number, out)
+        shutil.rmtree(self._work)
 
     def _open(self) -> Participant:
-        site, started = self._site, self._started
-        assert started is not None, "the gateway has a feed only for a run that has started"
+        site, started = self._site, self.feed.started
+        if started is None:
+            raise SiteProblemError("failed", "this site cannot read the start of the run", hint=_UPGRADE)
         if site.only_run not in (None, self._run):
             raise SiteProblemError("other_run", f"this site takes part only in {site.only_run}")
         if not site.policy.accepts_plain_runs and not contents_of(started).helpers:
             raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
-        dataset = RunDataset.model_validate_json(self._file_of(started.dataset).read_bytes())
+        dataset = self._document(RunDataset, started.dataset)
         manifest = parse_manifest(started.config.kind, self._file_of(started.artifacts).read_bytes())
         is_new = not self._work.exists()
         self._work.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -181,12 +188,12 @@ class FollowedRun:
             raise
 
     async def _score_next(self, participant: Participant) -> None:
-        number, model = min(self._unscored.items())
-        del self._unscored[number]
+        number, model = min(self.feed.unscored.items())
+        del self.feed.unscored[number]
 
         def check() -> None:
             self._check()
-            if self._finished is not None:
+            if self.feed.finished is not None:
                 raise TaskGivenUpError("the run is over")
 
         try:
@@ -195,7 +202,7 @@ class FollowedRun:
             )
         except TaskGivenUpError:
             return
-        await self._post("evaluations", measured.message.model_dump_json())
+        await self._site.gateway.send(measured.message)
         parts = [_in_words(measured.score)] if measured.score else []
         parts += [f"alone: {_in_words(measured.alone)}"] if measured.alone else []
         parts += [f"no scores are sent, because {PROBLEMS[why]}"] if (why := measured.message.event.problem) else []
@@ -207,23 +214,40 @@ class FollowedRun:
         Raises:
             TaskGivenUpError: the task was revoked.
             ProtectionRefusedError: the site has a problem. The client then takes no more tasks of the run.
+            RunRewoundError: the coordinator has lost events of the run. Pass the task to its new object.
         """
 
         def work(participant: Participant) -> TaskUpload:
-            spec = TaskSpec.model_validate_json(self._file_of(task.spec).read_bytes())
+            spec = self._document(TaskSpec, task.spec)
             uploads = uploads_for(spec, check_task(task, spec, self._site.policy))
             return uploads.encode(task, participant.train(task, spec, check))
 
         await self._decided.wait()
+        # After a restore, a task can arrive before the feed has shown that the site's view of the run is outdated.
+        await self._wait_until(lambda: self.feed.has_task(task) or self.problem is not None, check)
         if (participant := self._participant) is not None and self.problem is None:
             try:
                 return await self._in_thread(f"training round {task.round}", lambda: work(participant))
             except TaskGivenUpError:
-                if self.problem is None:
+                if self.problem is None and not self._is_stopped:
                     raise
             except Exception as error:
                 self._fail(error)
-        raise ProtectionRefusedError(PROBLEMS[self.problem.problem if self.problem else "failed"])
+        # Only then is it known whether a restore has caused the problem.
+        await self._wait_until(lambda: self._is_stopped, check)
+        if self._is_outdated:
+            raise RunRewoundError
+        if self.problem is None:
+            raise TaskGivenUpError("the run is over")
+        raise ProtectionRefusedError(PROBLEMS[self.problem.problem])
+
+    async def _wait_until(self, holds: Callable[[], bool], check: Callable[[], None]) -> None:
+        """Return when a condition holds or the site has left the run. ``check`` can end the wait with an error."""
+        while not (holds() or self._is_stopped):
+            check()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_EVERY_S):
+                    await self.feed.next_event()
 
     def _fail(self, error: Exception) -> None:
         """Keep the first problem. No text of an error leaves the site, because it can quote data."""
@@ -238,14 +262,7 @@ class FollowedRun:
             else:
                 log.error("%s: unexpected error", self._run, exc_info=error)
                 self.problem = SiteProblemError("failed", f"{type(error).__name__}: {error}")
-        self._changed.set()
-
-    async def _post(self, kind: str, message: str) -> None:
-        try:
-            await self._site.gateway.post(kind, message.encode())
-        except HelperRefusedError as error:
-            if error.status != HTTPStatus.GONE:
-                raise
+        self.feed.changed.set()
 
     async def _in_thread(self, step: str, work: Callable[[], T]) -> T:
         async def remind() -> None:
@@ -262,8 +279,25 @@ class FollowedRun:
         if self._is_stopped or self.problem:
             raise TaskGivenUpError("the site has left the run")
 
+    def _document(self, kind: type[M], ref: Ref) -> M:
+        """Return a JSON object of the run. An unknown field is a problem, because it can change the training."""
+        try:
+            return kind.model_validate_json(self._file_of(ref).read_bytes())
+        except ValidationError as error:
+            message = f"this site cannot read the run's {kind.__name__}: {describe_error(error)}"
+            raise SiteProblemError("failed", message, hint=_UPGRADE) from None
+
     def _file_of(self, ref: Ref) -> Path:
-        return asyncio.run_coroutine_threadsafe(patiently(lambda: self._site.objects.path(ref)), self._loop).result()
+        """Return the file with an object. Call this in a thread, which waits for as long as the gateway is away."""
+        return asyncio.run_coroutine_threadsafe(patiently(partial(self._download, ref)), self._loop).result()
+
+    async def _download(self, ref: Ref) -> Path:
+        self._check()
+        try:
+            return await self._site.objects.path(ref)
+        except ObjectCorruptError as error:
+            # Such bytes come from a proxy. The gateway sends no object that does not have its digest.
+            raise GatewayUnreachableError(error.message) from None
 
 
 def _in_words(score: Score) -> str:

@@ -6,31 +6,41 @@ import asyncio
 import contextlib
 import hashlib
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 
-from fedbus.agents.client.handshake import GatewayRefusedError
+from fedbus.agents.client.handshake import GatewayRefusedError, TokenRefusedError
 from fedbus.agents.client.objects import ClientObjects, default_cache
 from fedbus.agents.client.trainer import Progress
+from fedbus.agents.core.client_protocol.messages import UploadRejected
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.real_users import SiteRuns
-from fedbus.agents.helper.gateway import HelperRefusedError, http_client
-from fedbus.agents.helper.service import FIRST_PAUSE_S, MAX_RUNS
-from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.tools.sites.connection import SENT_LOG, SiteClient, SiteGateway, patiently
+from fedbus.agents.runtime.gateway_connection import (
+    FIRST_PAUSE_S,
+    MAX_RUNS,
+    ForeignAnswerError,
+    RequestRefusedError,
+    Retries,
+    http_client,
+    patiently,
+)
+from fedbus.agents.tools.sites.connection import SENT_LOG, SiteClient, SiteGateway
 from fedbus.agents.tools.sites.followed_run import WORK, FollowedRun, SiteContext
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.run_feed import RunRewoundError
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.process.files import try_lock
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.tasks import raise_first
 
+_NEW_TOKEN = "ask the coordinator for a new token: fedbus site invite NAME"
 log = logging.getLogger(__name__)
 
 
@@ -44,23 +54,47 @@ class _Runs:
     engine = "site native"
 
     def __init__(self, site: SiteContext, group: asyncio.TaskGroup) -> None:
-        self._site, self._group = site, group
+        self._site = site
+        self._group = group
         self._runs: dict[str, FollowedRun] = {}
+        self._left: set[str] = set()
+        """The runs that have finished, or in which the site has a problem."""
 
     def followed(self, name: str) -> FollowedRun:
+        """Return a run, and begin to follow it if it is new."""
         if name not in self._runs:
             self._runs[name] = FollowedRun(self._site, name)
-            self._group.create_task(self._follow(name, self._runs[name]))
+            self._group.create_task(self._unless_lost(name, self._follow(name)))
         return self._runs[name]
 
-    async def _follow(self, name: str, run: FollowedRun) -> None:
+    def review(self, open_runs: Iterable[str]) -> None:
+        """Check the open runs that the site has left. After a restore they can be open again, or be other runs."""
+        for name in self._left.intersection(open_runs):
+            self._left.remove(name)
+            self._group.create_task(self._unless_lost(name, self._stay_out(name)))
+
+    async def _unless_lost(self, name: str, work: Awaitable[None]) -> None:
+        """Await work on a run, and forget the run if the coordinator has lost some or all of its events."""
         try:
-            finished = await run.follow()
-        except HelperRefusedError as error:
+            await work
+        except RunRewoundError:
+            log.warning("%s: the coordinator has gone back to an earlier state, and the site continues there", name)
+            del self._runs[name]
+            self.followed(name)
+        except RequestRefusedError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
-            del self._runs[name]
-            return
+            if self._runs.pop(name).feed.started is not None:
+                log.warning("%s: the coordinator does not have this run any more", name)
+
+    async def _stay_out(self, name: str) -> None:
+        await self._runs[name].feed.check_history()
+        self._left.add(name)
+
+    async def _follow(self, name: str) -> None:
+        run = self._runs[name]
+        finished = await run.follow()
+        self._left.add(name)
         if name == self._site.only_run:
             if finished and finished.status == "failed":
                 raise SiteProblemError("failed", f"the run {name} has failed: {finished.reason}")
@@ -77,7 +111,18 @@ class _Runs:
         self.followed(task.run)
 
     async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
-        return await self.followed(task.run).train(task, lambda: progress(TaskProgress("train", 0)))
+        def check() -> None:
+            progress(TaskProgress("train", 0))
+
+        while True:
+            with contextlib.suppress(RunRewoundError):
+                return await self.followed(task.run).train(task, check)
+            await asyncio.sleep(FIRST_PAUSE_S)
+            check()
+
+    def log_rejection(self, task: TaskAssigned, rejection: UploadRejected) -> None:
+        """Log that the gateway has rejected the update of a task."""
+        self.followed(task.run).feed.log_rejection(task.round, rejection.code, rejection.reason)
 
 
 async def serve_site(
@@ -108,48 +153,77 @@ async def serve_site(
         gateway = SiteGateway(await stack.enter_async_context(http_client(address)), sent)
         objects = ClientObjects(address, default_cache())
         stack.push_async_callback(objects.close)
+        listed = await _introduce(gateway)
+        site = SiteContext(
+            listed.site, setup, folder, policy or ClientPolicy(), only_run, gateway, objects, open_learner
+        )
         try:
-            listed = await _introduce(gateway)
-            site = SiteContext(
-                listed.site, setup, folder, policy or ClientPolicy(), only_run, gateway, objects, open_learner
-            )
             await _send_summary(gateway, listed, summary)
             log.info("%s is connected to %s, and waits for runs", site.name, without_login(address.url))
-            try:
-                async with asyncio.TaskGroup() as group:
-                    runs = _Runs(site, group)
-                    group.create_task(SiteClient(address, site.name, runs, sent).run())
-                    # These runs may have ended while the site was away, and it still gets their models.
-                    for name in [only_run] if only_run else [path.parent.name for path in folder.glob(f"*/{WORK}*")]:
-                        runs.followed(name)
-                    while True:
-                        for name in listed.runs[:MAX_RUNS]:
-                            runs.followed(name)
-                        # This limits the requests to a gateway that does not wait for a change.
-                        await asyncio.sleep(FIRST_PAUSE_S)
-                        listed = await patiently(partial(gateway.site_runs, listed))
-                        await _send_summary(gateway, listed, summary)
-            except BaseExceptionGroup as failures:
-                raise_first(failures)
+            await _take_part(address, site, listed, summary)
         except _Done:
             return
-        except (HelperRefusedError, GatewayRefusedError) as error:
-            if "token" in error.message:
-                hint = "copy the whole token again, or " * ("revoked" not in error.message)
-                hint += "ask the coordinator for a new one: fedbus site invite NAME"
-            else:
-                hint = error.hint or "check the address, and that the coordinator has this version of fedbus"
-            raise GatewayRefusedError(error.message, hint=hint) from None
+        except RequestRefusedError as error:
+            raise GatewayRefusedError(error.message, hint=_NEW_TOKEN if error.concerns_token else "") from None
+        except TokenRefusedError as error:
+            raise GatewayRefusedError(error.message, hint=_NEW_TOKEN) from None
 
 
 async def _introduce(gateway: SiteGateway) -> SiteRuns:
-    """Make the first request. Repeat a refused one once, because a new token takes a moment to reach the gateway."""
-    with contextlib.suppress(HelperRefusedError):
-        return await patiently(partial(gateway.site_runs, None))
-    await asyncio.sleep(2 * POLL_S)
-    return await patiently(partial(gateway.site_runs, None))
+    """Make the first request. Only here does the answer of another server end the site: the address may be wrong.
+
+    Raises:
+        GatewayRefusedError: the request was refused twice. A new token takes a moment to reach the gateway.
+    """
+    retries = Retries()
+    was_refused = False
+    while True:
+        try:
+            return await gateway.site_runs()
+        except RequestRefusedError as error:
+            refusal = GatewayRefusedError(error.message, hint=f"copy the whole token again, or {_NEW_TOKEN}")
+        except ForeignAnswerError as error:
+            hint = "check the address, and that the coordinator has this version of fedbus"
+            refusal = GatewayRefusedError(error.message, hint=hint)
+        except GatewayUnreachableError as error:
+            await retries.pause(f"cannot reach the coordinator: {error.message}")
+            continue
+        if was_refused:
+            raise refusal
+        was_refused = True
+        await asyncio.sleep(2 * POLL_S)
+
+
+async def _take_part(address: Address, site: SiteContext, listed: SiteRuns, summary: bytes | None) -> None:
+    """Train and follow the site's runs until an error or ``_Done`` is raised."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            runs = _Runs(site, group)
+            group.create_task(SiteClient(address, site.name, runs, site.gateway, runs.log_rejection).run())
+            # These runs may have ended while the site was away, and it still gets their models.
+            unfinished = [path.parent.name for path in site.folder.glob(f"*/{WORK}*")]
+            for name in [site.only_run] if site.only_run else unfinished:
+                runs.followed(name)
+            await _watch_list(site.gateway, runs, listed, summary)
+    except BaseExceptionGroup as failures:
+        raise_first(failures)
+
+
+async def _watch_list(gateway: SiteGateway, runs: _Runs, listed: SiteRuns, summary: bytes | None) -> None:
+    """Follow each run that the gateway lists, until cancelled."""
+    while True:
+        for name in listed.runs[:MAX_RUNS]:
+            runs.followed(name)
+        runs_before = listed.runs
+        failures_before = gateway.failures
+        # This limits the requests to a gateway that does not wait for a change.
+        await asyncio.sleep(FIRST_PAUSE_S)
+        listed = await patiently(partial(gateway.site_runs, waits=True))
+        if listed.runs != runs_before or gateway.failures != failures_before:
+            runs.review(listed.runs)
+        await _send_summary(gateway, listed, summary)
 
 
 async def _send_summary(gateway: SiteGateway, listed: SiteRuns, summary: bytes | None) -> None:
     if summary is not None and listed.summary != hashlib.sha256(summary).hexdigest():
-        await gateway.post("summary", summary)
+        await gateway.send_summary(summary)

@@ -15,8 +15,9 @@ from fedbus.agents.core.schemas.events import HelperJoined, MasksSummed, ModelPu
 from fedbus.agents.helper import followed_run
 from fedbus.agents.helper.folder import JOURNAL, HelperFolder, stored_runs
 from fedbus.agents.helper.followed_run import follow_run
-from fedbus.agents.helper.gateway import MAX_DOCUMENT_BYTES, Gateway
+from fedbus.agents.helper.gateway import Gateway
 from fedbus.agents.runtime.address import GatewayUnreachableError
+from fedbus.agents.runtime.gateway_connection import MAX_DOCUMENT_BYTES
 from fedbus.bus.interface import DEFAULT_TYPE
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from tests.builders import RUN
@@ -59,13 +60,13 @@ class Operator:
             return streamed(self.run.store.contents[kind])
         if kind != "sums":
             self.run.add((HelperJoined if kind == "statements" else SealsChecked).model_validate_json(request.content))
-            return streamed(b"")
+            return streamed(b"published\n")
         self.sums.append(request.content)
         if self.loses_sums:
             raise httpx.ReadError("lost")
         total = self.run.store.add(request.content, DEFAULT_TYPE)
         self.run.add(MasksSummed.model_validate({**request.url.params, "helper": "north", "sum": total}))
-        return streamed(b"")
+        return streamed(b"published\n")
 
 
 def streamed(body: bytes, *, times: int = 1) -> httpx.Response:

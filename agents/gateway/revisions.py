@@ -1,0 +1,23 @@
+"""Find out how much of a message a site or helper can read (``client_protocol.vocabulary``)."""
+
+from __future__ import annotations
+
+from pydantic import BaseModel
+from starlette.datastructures import QueryParams
+from starlette.types import Scope
+
+from fedbus.agents.core.client_protocol.vocabulary import FIRST_REVISION, first_vocabulary, name_of
+
+
+def has_first_revision(scope: Scope) -> bool:
+    """Return whether the site or helper that sent a request rejects all that later versions have added."""
+    revision = QueryParams(scope.get("query_string", b"")).get("revision")
+    return revision in (None, str(FIRST_REVISION))
+
+
+def readable_json(message: BaseModel, scope: Scope) -> str:
+    """Return the JSON of a response, as far as the site or helper that sent the request can read it."""
+    text = message.model_dump_json()
+    if not has_first_revision(scope):
+        return text
+    return first_vocabulary().reduce_json(name_of(type(message)), text) or text

@@ -1,0 +1,283 @@
+"""Send the HTTP requests of a site or a helper, and tell the gateway's answers from those of a proxy.
+
+Sites and helpers run for months with nobody watching them. While a gateway restarts, the proxy before it can answer
+with any status: 404, a redirection to a login, or a maintenance page with 200. So a response counts only if it has the
+form in which the gateway writes it. Every other one means that the gateway is away, and the caller tries again.
+
+A gateway can also be of a later version. What this version does not know of its messages is left out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import logging
+import re
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from datetime import UTC, datetime
+from http import HTTPStatus
+from typing import Any, NamedTuple, TypeVar
+
+import httpx
+from pydantic import BaseModel
+
+from fedbus.agents.core.client_protocol.vocabulary import REVISION, name_of, own_vocabulary
+from fedbus.agents.runtime.address import Address, GatewayUnreachableError, why_unreachable
+from fedbus.agents.runtime.machine import uses_proxy
+from fedbus.bus.errors import FedbusError, MalformedEventError
+from fedbus.bus.process.logs import ThrottledLog
+from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event, Stored, parse_event
+
+T = TypeVar("T")
+M = TypeVar("M", bound=BaseModel)
+SILENCE_S = 45.0
+"""Seconds without data after which a connection counts as lost. The gateway sends something every 15 seconds."""
+FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 10.0
+"""Seconds before another attempt. The pause doubles with each failure in a row."""
+MAX_RUNS = 16
+"""Most runs that a site or helper follows at once. By default, a gateway allows a token so many feeds of events."""
+MAX_DOCUMENT_BYTES = 1 << 20
+"""Largest task specification, and largest list of runs."""
+MAX_REFUSAL_BYTES = 1 << 16
+"""Bytes that are read of a refusal, whose code stands at its end."""
+SHOWN_CHARACTERS = 400
+"""Characters of a refusal that an error quotes."""
+_MAX_MESSAGE_BYTES = 2 * MAX_EVENT_BYTES
+_EVENT = re.compile(rb"id: (\d{1,15})\ndata: (.*)")
+_RECEIPTS = (b"published\n", b"stored\n")
+"""The bodies with which the gateway confirms a message."""
+_REFUSALS: dict[int, str] = {
+    HTTPStatus.BAD_REQUEST: r".* \[[a-z_]+\]",
+    HTTPStatus.UNAUTHORIZED: r".* \[token\]",
+    HTTPStatus.FORBIDDEN: r".* \[(role|one_run)\]",
+    HTTPStatus.NOT_FOUND: r".* \[run_unknown\]|no such object",
+    HTTPStatus.CONFLICT: r".* \[conflicting_event\]",
+    HTTPStatus.GONE: r"the run \S+ is over",
+}
+"""The bodies of the refusals that the gateway itself writes, in all released versions. A header would not do, because
+earlier gateways lack it, and a proxy can keep it while it replaces the body."""
+log = logging.getLogger(__name__)
+
+
+class RequestRefusedError(FedbusError):
+    """The gateway refuses a request of a helper or a site. The message quotes its reason.
+
+    A helper needs a token for its name: `fedbus token create --role help --name NAME`.
+
+    Attributes:
+        status: the HTTP status of the response.
+    """
+
+    code = "helper_request_refused"
+
+    def __init__(self, status: int, text: str) -> None:
+        super().__init__(f"the gateway answers with status {status}: {text}")
+        self.status = status
+
+    @property
+    def concerns_token(self) -> bool:
+        """Whether the token is wrong, has ended, or is for somebody else."""
+        return self.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+
+
+class ForeignAnswerError(GatewayUnreachableError):
+    """Something else than a gateway has answered. At a first connection, the address is probably wrong.
+
+    Attributes:
+        status: the HTTP status of the response.
+    """
+
+    def __init__(self, status: int, what: str) -> None:
+        super().__init__(f"no fedbus gateway answers at this address (status {status}: {what})")
+        self.status = status
+
+
+class FeedEvent(NamedTuple):
+    """An event of a run, and the bytes that it took in the feed."""
+
+    stored: Stored
+    size: int
+
+
+class Retries:
+    """Logs failures and waits after them."""
+
+    def __init__(self, run: str | None = None) -> None:
+        self._log = ThrottledLog(lambda line: log.warning("%s; trying again", line, extra={"run": run}))
+        self._pause_s = FIRST_PAUSE_S
+        self._began = time.monotonic()
+
+    async def pause(self, reason: str) -> None:
+        """Wait before the next attempt. The pauses begin anew after an attempt that lasted long."""
+        if time.monotonic() - self._began > LONGEST_PAUSE_S:
+            self._pause_s = FIRST_PAUSE_S
+            self._log.over()
+        self._log.waits(reason)
+        await asyncio.sleep(self._pause_s)
+        self._pause_s = min(LONGEST_PAUSE_S, 2 * self._pause_s)
+        self._began = time.monotonic()
+
+
+async def patiently(request: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a request until the gateway itself has answered or refused it."""
+    retries = Retries()
+    while True:
+        try:
+            return await request()
+        except GatewayUnreachableError as error:
+            await retries.pause(f"cannot reach the coordinator: {error.message}")
+
+
+class GatewayConnection:
+    """The requests that sites and helpers have in common. The size of everything that comes back is limited.
+
+    Each method raises ``RequestRefusedError`` if the gateway itself refuses, and ``GatewayUnreachableError`` if another
+    attempt may succeed.
+
+    Attributes:
+        failures: number of requests for a list of runs that did not reach the gateway.
+    """
+
+    def __init__(self, http: httpx.AsyncClient) -> None:
+        self._http = http
+        self._list_digest = ""
+        self.failures = 0
+
+    async def list_runs(self, path: str, kind: type[M], *, waits: bool) -> M:
+        """Return a list of runs. With ``waits``, the gateway waits some seconds for a change from the previous one."""
+        try:
+            body = await self.get(path, {"known": self._list_digest} if waits else {})
+            listed = _parse_list(kind, body)
+        except GatewayUnreachableError:
+            self.failures += 1
+            # The next answer then comes at once, and shows that the gateway is back.
+            self._list_digest = ""
+            raise
+        self._list_digest = hashlib.sha256(body).hexdigest()
+        return listed
+
+    async def events(self, run: str) -> AsyncGenerator[FeedEvent | None, None]:
+        """Yield all events of a run: the stored ones, then None, then new ones. This ends only with an error."""
+        skipped = ThrottledLog(lambda line: log.warning("%s: %s", run, line, extra={"run": run}))
+        async with self._request("GET", f"/runs/{run}/events", {"wait": "0"}) as response:
+            async for message in _feed_messages(response):
+                if message.startswith(b"event: caught-up\n"):
+                    yield None
+                elif (parts := _EVENT.fullmatch(message)) is not None:
+                    try:
+                        event = _parse_event(parts[2])
+                    except MalformedEventError as error:
+                        skipped.waits(f"skipped an event; is the gateway newer? {error.message[:SHOWN_CHARACTERS]}")
+                        continue
+                    if event.data.run == run:
+                        # The feed does not have the broker's time, and no rule of a site or helper uses it.
+                        yield FeedEvent(Stored(int(parts[1]), datetime.now(UTC), event), len(message))
+        raise GatewayUnreachableError("the gateway has closed the feed of events")
+
+    async def get(self, path: str, query: Mapping[str, str]) -> bytes:
+        """Return the body of a document. The caller has to check that it comes from the gateway."""
+        async with self._request("GET", path, query) as response:
+            body = await _beginning(response, MAX_DOCUMENT_BYTES + 1)
+        if len(body) > MAX_DOCUMENT_BYTES:
+            raise ForeignAnswerError(response.status_code, f"it has more than {MAX_DOCUMENT_BYTES} bytes")
+        return body
+
+    async def post(self, path: str, body: bytes, media_type: str, query: Mapping[str, str]) -> None:
+        """Send a message, and return if the gateway has it."""
+        async with self._request("POST", path, query, content=body, headers={"Content-Type": media_type}) as response:
+            if await _beginning(response, MAX_REFUSAL_BYTES) not in _RECEIPTS:
+                raise ForeignAnswerError(response.status_code, "it does not confirm the message")
+
+    @contextlib.asynccontextmanager
+    async def _request(
+        self, method: str, path: str, query: Mapping[str, str], **options: Any
+    ) -> AsyncIterator[httpx.Response]:
+        # A receipt has no revisions, and earlier gateways refuse an unknown parameter of a message.
+        if method == "GET":
+            query = {**query, "revision": str(REVISION)}
+        try:
+            async with self._http.stream(method, path, params=query, **options) as response:
+                await check_status(response)
+                yield response
+        except httpx.HTTPError as error:
+            raise GatewayUnreachableError(why_unreachable(error)) from error
+
+
+async def check_status(response: httpx.Response) -> None:
+    """Return if a streamed response has a status of success.
+
+    Raises:
+        RequestRefusedError: the gateway itself refuses the request.
+        ForeignAnswerError: something else refuses or redirects it.
+        GatewayUnreachableError: the gateway or its proxy is busy or has a fault.
+    """
+    if response.is_success:
+        return
+    status = response.status_code
+    text = (await _beginning(response, MAX_REFUSAL_BYTES)).decode(errors="replace").strip()
+    is_text = response.headers.get("content-type", "").startswith("text/plain")
+    shown = text[:SHOWN_CHARACTERS] if is_text else response.reason_phrase
+    if is_text and status in _REFUSALS and re.fullmatch(_REFUSALS[status], text, re.DOTALL):
+        raise RequestRefusedError(status, shown)
+    if response.is_server_error or status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS):
+        raise GatewayUnreachableError(f"the answer has the status {status}: {shown}")
+    raise ForeignAnswerError(status, shown)
+
+
+def http_client(address: Address) -> httpx.AsyncClient:
+    """Return the HTTP client of a helper or a site. Redirections are not followed.
+
+    Raises:
+        AuthorityUnusableError: the file of the certificate authority cannot be read.
+    """
+    return httpx.AsyncClient(
+        base_url=address.url,
+        # Responses are never unpacked, because a small compressed one can fill the memory.
+        headers=address.headers | {"Accept-Encoding": "identity"},
+        verify=address.http_tls(),
+        trust_env=uses_proxy(address.url),
+        timeout=SILENCE_S,
+    )
+
+
+def _parse_list(kind: type[M], body: bytes) -> M:
+    with contextlib.suppress(ValueError):
+        return kind.model_validate_json(body)
+    try:
+        return kind.model_validate_json(own_vocabulary().reduce_json(name_of(kind), body) or "")
+    except ValueError:
+        raise ForeignAnswerError(HTTPStatus.OK, "it is not a list of runs") from None
+
+
+def _parse_event(body: bytes) -> Event:
+    """Return an event without the parts that a later version has added. Raise MalformedEventError if none is left."""
+    try:
+        return parse_event(body)
+    except MalformedEventError:
+        with contextlib.suppress(ValueError):
+            if (reduced := own_vocabulary().reduce_event(body)) is not None:
+                return parse_event(reduced.encode())
+        raise
+
+
+async def _feed_messages(response: httpx.Response) -> AsyncIterator[bytes]:
+    """Yield the messages of a stream of Server-Sent Events."""
+    rest = b""
+    async for block in response.aiter_raw():
+        *messages, rest = (rest + block).split(b"\n\n")
+        if len(rest) > _MAX_MESSAGE_BYTES:
+            raise GatewayUnreachableError(f"an event has more than {_MAX_MESSAGE_BYTES} bytes")
+        for message in messages:
+            yield message
+
+
+async def _beginning(response: httpx.Response, size: int) -> bytes:
+    """Return the body of a response, or its first ``size`` bytes."""
+    body = bytearray()
+    async for block in response.aiter_raw():
+        body += block
+        if len(body) >= size:
+            break
+    return bytes(body[:size])

@@ -1,0 +1,141 @@
+"""Keep the events of one run at a site, through lost connections, and notice when the coordinator has lost some.
+
+After a restore from a backup, the coordinator lacks the run's latest events, and gives their sequences to new ones. So
+each connection reads the feed from its start, and checks that the newest event of the site is still in it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncGenerator
+from datetime import UTC, datetime
+
+from fedbus.agents.core.schemas.events import (
+    HARMLESS_REJECTIONS,
+    ModelPublished,
+    RunFinished,
+    RunStarted,
+    TaskAssigned,
+    UpdateRejected,
+    UserEvaluated,
+)
+from fedbus.agents.runtime.gateway_connection import FeedEvent, GatewayConnection, patiently
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import event_subject
+from fedbus.bus.schemas.values import Ref
+
+log = logging.getLogger(__name__)
+
+
+class RunRewoundError(Exception):
+    """The coordinator has lost events that the site has read."""
+
+
+class RunFeed:
+    """The events of a run that a site may see, while ``read`` runs.
+
+    Attributes:
+        started: the run's first event. It is None until it is read, and if this version cannot read it.
+        start_id: the id of that event.
+        unscored: the models for which the coordinator has no answer of this site, by round.
+        caught_up: is set when the events that were stored at the start are read.
+        changed: is set after each event.
+    """
+
+    def __init__(self, gateway: GatewayConnection, run: str) -> None:
+        self._gateway = gateway
+        self._run = run
+        self._newest_id = ""
+        self._rejections: set[tuple[int, str, str]] = set()
+        self.events = EventLog(lambda: datetime.now(UTC))
+        self.started: RunStarted | None = None
+        self.start_id = ""
+        self.finished: RunFinished | None = None
+        self.unscored: dict[int, Ref] = {}
+        self.caught_up = asyncio.Event()
+        self.changed = asyncio.Event()
+        self._arrival = asyncio.Event()
+
+    async def read(self) -> None:
+        """Read events until cancelled, and reconnect whenever the gateway is away.
+
+        Raises:
+            RunRewoundError: the coordinator lacks events that were read before.
+            RequestRefusedError: the gateway has no such run for this site, or refuses the token.
+        """
+        await patiently(self._read_connection)
+
+    async def check_history(self) -> None:
+        """Return if the coordinator still has the events that were read. Otherwise raise as ``read`` does."""
+
+        async def check() -> None:
+            async with contextlib.aclosing(self._gateway.events(self._run)) as feed:
+                await self._skip_known(feed)
+
+        await patiently(check)
+
+    async def next_event(self) -> None:
+        """Wait until another event is read. Unlike ``changed``, this serves several waiting tasks."""
+        await self._arrival.wait()
+
+    def has_task(self, task: TaskAssigned) -> bool:
+        """Return whether this task belongs to the events that were read, and not to a run that has replaced them."""
+        stored = self.events.find(event_subject(task))
+        return (
+            stored is not None and isinstance(stored.event.data, TaskAssigned) and stored.event.data.spec == task.spec
+        )
+
+    def log_rejection(self, number: int, code: str, reason: str) -> None:
+        """Log that the update of a round does not count. The feed and the WebSocket can both report that."""
+        if (number, code, reason) in self._rejections:
+            return
+        self._rejections.add((number, code, reason))
+        if code == "refused":
+            log.warning("%s: round %d went on without this site: %s", self._run, number, reason)
+        elif code in HARMLESS_REJECTIONS:
+            log.info("%s: the update of round %d was not needed: %s (%s)", self._run, number, reason, code)
+        else:
+            log.warning("%s: the update of round %d was rejected: %s (%s)", self._run, number, reason, code)
+
+    async def _read_connection(self) -> None:
+        async with contextlib.aclosing(self._gateway.events(self._run)) as feed:
+            await self._skip_known(feed)
+            async for item in feed:
+                if item is None:
+                    self.caught_up.set()
+                else:
+                    self._take(item.stored)
+
+    async def _skip_known(self, feed: AsyncGenerator[FeedEvent | None, None]) -> None:
+        """Read a new connection up to the newest event that is known. Raise RunRewoundError if it lacks that one."""
+        newest_id = self._newest_id
+        if not newest_id:
+            return
+        async for item in feed:
+            if item is None:
+                raise RunRewoundError
+            if item.stored.event.id == newest_id:
+                return
+
+    def _take(self, stored: Stored) -> None:
+        self.events.restore(stored)
+        self._newest_id = stored.event.id
+        match data := stored.event.data:
+            case RunStarted():
+                self.started = data
+                self.start_id = stored.event.id
+                self.unscored[0] = data.base_model
+            case ModelPublished():
+                self.unscored[data.round] = data.model
+            case UserEvaluated():
+                self.unscored.pop(data.round, None)
+            case UpdateRejected():
+                self.log_rejection(data.round, data.code, data.reason)
+            case RunFinished():
+                self.finished = data
+        self.changed.set()
+        self._arrival.set()
+        self._arrival = asyncio.Event()
