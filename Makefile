@@ -54,21 +54,20 @@ client: setup  ## Pack the npm package for other sites' pages: build/client/fedb
 
 # Most tests wait for processes rather than compute.
 WORKERS ?= 4
-SLOW := large or chaos or docs or upgrade
 # Runs the tests with the marks $(1). A worker keeps neighbouring tests, which share fixtures, until another has none left.
 pytest_of = $(PY) -m pytest -m "$(1)" -n $(WORKERS) --dist worksteal $(ARGS)
 
 check: setup-dev  ## Check style and types, and pass the tests that need no torch, broker, browser or other program.
 	@$(MAKE) --no-print-directory -j2 --output-sync=target lint light-tests
 
-test:           ## Pass lint, types and the ordinary tests, with real broker and browser; the main job is one of them.
+test:           ## Pass lint, types and the quick tests; among them the main job, sites, a visitor, kills and a replay.
 	@sh .ci/needs.sh test
 	@$(MAKE) --no-print-directory setup-dev
 	@$(MAKE) --no-print-directory -j2 --output-sync=target lint page-tests $(VENV)/compiled
 	@$(MAKE) --no-print-directory pytest
 
-test-slow: setup-dev  ## Pass the slow tests of CI: large, chaos, docs and upgrade.
-	@$(call pytest_of,($(SLOW)) and not full)
+test-slow: setup-dev $(VENV)/compiled  ## Pass the other tests of CI. tests/division.py divides them.
+	@$(call pytest_of,not quick and not full)
 
 test-full: setup-dev  ## Pass what CI leaves out: full-size cases, and further architectures, crash points and releases.
 	@$(call pytest_of,full)
@@ -115,15 +114,12 @@ format: setup-dev  ## Format the sources.
 page-tests: setup
 	@cd $(PAGE) && npm test --silent
 
-# A file is one worker's: its tests share brokers and browsers.
+# One worker runs a whole file, whose tests share brokers. The files from end to end take longest, and start first.
 pytest: setup-dev
-	@$(PY) -m pytest -m "not ($(SLOW) or full)" -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+	@$(PY) -m pytest -m quick -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(ARGS)
 
-# These folders train models in whole simulated runs, which takes too long for make check.
-SIMULATING := agents/tools/simulation agents/tools/experiments agents/tools/analysis/users fedbus
 light-tests: setup-dev
-	@$(PY) -m pytest -p tests.light -m "not ($(SLOW) or full)" -q -rfE -n 2 --dist worksteal \
-		tests/unit tests/property tests/replay $(addprefix --ignore=tests/unit/,$(SIMULATING))
+	@$(PY) -m pytest -p tests.light -m quick -q -rfE -n 2 --dist worksteal tests/unit tests/property tests/replay
 
 bench: setup-dev  ## Measure, as ratios; prints tables and writes benchmarks/out/.
 	@$(PY) -m benchmarks $(ARGS)

@@ -25,10 +25,15 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import RecordingContent, load_recording
+from tests.division import mark_quick_tests, may_contain_quick_tests
 from tests.matrix import mark_further_cases
 
 # Several test processes share the CPUs. OpenMP threads that wait by spinning would slow down all of them.
 os.environ["OMP_NUM_THREADS"] = "1"
+
+# torch caches the shapes of results while it exports a model. That pays off only for many equal layers, and makes
+# the builds of the tests' small models a fifth slower.
+os.environ["TORCH_FAKE_TENSOR_DISPATCH_CACHE"] = "0"
 
 # A preparation of data uses only idle processor time, and the other tests leave none.
 data_jobs.NICENESS = 0
@@ -85,10 +90,19 @@ for _name in ("COLUMNS", "LINES"):
     os.environ.pop(_name, None)
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Keep ``pytest -m quick`` from importing files without quick tests. None leaves the decision to pytest."""
+    if config.getoption("markexpr") != "quick":
+        return None
+    path = collection_path.relative_to(HERE.parent).as_posix()
+    return None if may_contain_quick_tests(path) else True
+
+
 # The option -m must find the marks that this hook adds.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     mark_further_cases(items, has_all_cases=not any("[" in argument for argument in config.args))
+    mark_quick_tests(items)
     if hasattr(config, "workerinput"):
         items.sort(key=_start_order)
 

@@ -1,4 +1,4 @@
-"""Check how the cases of tests are divided between ``make check``, CI and ``make test-full``."""
+"""Check how the cases of tests are divided between ``make check``, ``make test``, CI and ``make test-full``."""
 
 from __future__ import annotations
 
@@ -6,6 +6,10 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+
+import pytest
+
+from tests.division import NOT_QUICK, QUICK, is_listed_as_quick, may_contain_quick_tests
 
 ROOT = Path(__file__).parents[2]
 CONFTEST = """
@@ -69,3 +73,25 @@ def test_make_check_skips_tests_that_need_torch_or_a_program(tmp_path: Path) -> 
     assert passed(output) == ["test_plain"]
     assert "needs torch" in output
     assert "starts a program" in output
+
+
+@pytest.mark.parametrize("entry", [*QUICK, *NOT_QUICK])
+def test_a_renamed_test_cannot_leave_make_test_unnoticed(entry: str) -> None:
+    path, _, test = entry.partition("::")
+    assert (ROOT / path).exists()
+    if test:
+        assert f"def {test}(" in (ROOT / path).read_text()
+
+
+def test_make_test_reads_only_the_files_with_quick_tests() -> None:
+    assert is_listed_as_quick("tests/unit/data/test_idx.py::test_any[case]")
+    assert not is_listed_as_quick("tests/commands/test_federation.py::test_any")
+    for path in ("tests/commands", "tests/commands/test_federation.py", "tests/unit/data/test_idx.py"):
+        assert may_contain_quick_tests(path)
+    for path in (
+        "tests/installed",
+        "tests/commands/test_demo.py",
+        "tests/unit/artifacts",
+        "tests/units",
+    ):
+        assert not may_contain_quick_tests(path)
