@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.learning.score_sums import PooledSums
+from fedbus.agents.core.learning.score_sums import PooledSums, with_training
 from fedbus.agents.core.learning.scores import MAX_RANGES, details_of, evaluation_of
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import Criterion
@@ -18,7 +18,9 @@ from fedbus.bus.interface import Objects, put_document
 def score_of_sums(config: RunConfig, classes: tuple[str, ...], sums: UserSums) -> Score:
     """Return the score that follows from the sums of one user."""
     pool = PooledSums(scored_classes(config.kind, classes), [sums])
-    return scores.for_criterion(config.criterion, classes)[0] if (scores := pool.scores()) else pool.score()
+    if scores := pool.scores():
+        return with_training(scores.for_criterion(config.criterion, classes)[0], pool.training)
+    return pool.score()
 
 
 async def pooled_evaluation(
@@ -43,15 +45,20 @@ async def pooled_evaluation(
         ordered = sorted(events, key=lambda event: event.user)
         for ref in filter(None, (event.sums for event in ordered)):
             pool.add(UserSums.model_validate_json(await objects.get(ref)))
-        if not pool.examples:
+        if not (pool.examples or (pool is base and _has_only_later_scores(of_base))):
             why = "; ".join(f"{event.user}: {PROBLEMS[event.problem]}" for event in ordered if event.problem)
             return EvaluationFailed(run=run, round=number, model=model, reason=f"no scores{which}: {why}"[:500])
     users = tuple(sorted(event.user for event in answers if event.sums))
     if (before := base.scores()) and (after := updated.scores()):
         details = await put_document(objects, details_of(classes, before, after))
         event = evaluation_of(run, number, model, before, after, details, best_by=config.best_by, classes=classes)
-        return event.model_copy(update={"users": users})
+        return event.model_copy(update={"users": users, "updated": with_training(event.updated, updated.training)})
     return evaluation_of_means(started, number, model, base, updated, users)
+
+
+def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:
+    """Return whether own code may need a training before it has scores. Its rounds then have an empty base score."""
+    return any(event.problem in ("code_failed", "no_evaluate") for event in of_base)
 
 
 def evaluation_of_means(

@@ -27,9 +27,11 @@ from fedbus.agents.core.learning.scores import (
 )
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
-from fedbus.agents.core.schemas.real_users import Bin, BinPart, ScoreSums, UserSums
-from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.real_users import TRAINING_PREFIX, Bin, BinPart, ScoreSums, UserSums
+from fedbus.agents.core.schemas.results import MAX_METRICS, Halves, Score
 
+_LONGEST_NAME = 64
+"""The most characters in the name of a mean."""
 LABEL, SQUARED_LABEL = "label", "squared_label"
 """Names of the means of a standardised quantity and of its square, from which R² follows."""
 
@@ -103,20 +105,39 @@ class _Total:
         return scores_of_counts(confusion, loss, auc=auc)
 
 
+def with_training(score: Score, training: Iterable[ScoreSums]) -> Score:
+    """Add the metrics of the users' training to a score, as far as it has room. Their examples weigh them."""
+    total = _Total()
+    for sums in training:
+        total.add(sums)
+    metrics = dict(score.metrics)
+    for name, mean in total.means.items():
+        is_taken = name in score.metrics or name in CRITERIA
+        if len(metrics) < MAX_METRICS:
+            metrics.setdefault((TRAINING_PREFIX + name)[:_LONGEST_NAME] if is_taken else name, mean)
+    return score.model_copy(update={"metrics": metrics}) if total.examples else score
+
+
 class PooledSums:
     """The sums of several users. The last digits of means depend on the order in which they are added.
 
     Args:
         classes: the number of classes in the confusion matrices.
+
+    Attributes:
+        training: the metrics of the users' training. ``score`` includes them, and ``scores`` does not.
     """
 
     def __init__(self, classes: int, users: Iterable[UserSums] = ()) -> None:
         self._classes, self._all, self._halves = classes, _Total(), (_Total(), _Total())
+        self.training: list[ScoreSums] = []
         for sums in users:
             self.add(sums)
 
     def add(self, sums: UserSums) -> None:
         """Add the sums of one user, which have passed ``fits_classes``."""
+        if sums.training:
+            self.training.append(sums.training)
         for part, half in zip(sums.parts, self._halves, strict=False):
             self._all.add(part)
             if len(sums.parts) == len(self._halves):
@@ -147,11 +168,11 @@ class PooledSums:
         A named mean, such as ``accuracy``, is that measure if it is in its range.
         """
         if (scores := self._all.scores(self._classes)) is not None:
-            return scores.score
+            return with_training(scores.score, self.training)
         means = self._all.means
         known: dict[str, Any] = {
             name: means.pop(name)
             for name in CRITERIA
             if 0 <= means.get(name, -1) <= (math.inf if name == "loss" else 1)
         }
-        return Score(**known, metrics=means)
+        return with_training(Score(**known, metrics=means), self.training)

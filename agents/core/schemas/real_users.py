@@ -28,6 +28,8 @@ MAX_HALVINGS = 16
 """Most times that a crowded bin is halved. Smaller parts would be below the precision of float32."""
 Bin = tuple[Count, Count, Count, Count]
 BinPart = tuple[Count, Count, Annotated[int, Field(ge=2, lt=2 << MAX_HALVINGS)], Count, Count]
+TRAINING_PREFIX = "train_"
+"""Marks a metric of the training whose name would otherwise stand for a score on held-out examples."""
 
 Problem = Literal[
     "missing_column",
@@ -118,6 +120,7 @@ class UserSums(Frozen):
     parts: tuple[ScoreSums, ...] = Field(
         min_length=1, max_length=2, description="the selection half and the report half, or all examples as one part"
     )
+    training: ScoreSums | None = optional(None, "the metrics of its own code's training in the model's round")
 
 
 class SiteState(Frozen):

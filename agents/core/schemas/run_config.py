@@ -30,6 +30,8 @@ SCAFFOLD = "scaffold"
 """Name of the strategy that gives clients a control variate."""
 FEDNOVA = "fednova"
 """Name of the strategy that depends on how clients take their steps."""
+MAX_PARAMS = 64
+"""Most values that a run passes to own code."""
 LEARNING_RATE, LEARNING_RATE_DECAY = 0.05, 0.85
 """Defaults that suit image classification. The learning rate is multiplied by the decay after each round."""
 DEFAULT_LABEL_MODEL = "gpt-6-luna"
@@ -546,7 +548,7 @@ class RunConfig(Frozen):
     params: dict[str, bool | int | float | str] = setting(
         {},
         "Values for own code, which gets them as task.params.",
-        max_length=64,
+        max_length=MAX_PARAMS,
         option="--param",
         metavar="NAME=VALUE",
         group="Own code",
@@ -574,6 +576,11 @@ class RunConfig(Frozen):
         """Keep the integers of numpy whole, and read ``False`` as Python does. As a text, it would be true."""
         if not isinstance(params, dict):
             return params
+        if len(params) > MAX_PARAMS:
+            raise ValueError(
+                f"a run has at most {MAX_PARAMS} values for its code, and not {len(params)}; keep the constant ones "
+                "in the code, or in the config of a Flower app"
+            )
         plain = {name: value.tolist() if hasattr(value, "tolist") else value for name, value in params.items()}
         for name, value in plain.items():
             if not isinstance(value, bool | int | float | str):

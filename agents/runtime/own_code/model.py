@@ -13,7 +13,7 @@ import numpy as np
 from safetensors import SafetensorError
 from safetensors.numpy import load_file
 
-from fedbus.agents.runtime.own_code.child.task import WrongResult, first_model
+from fedbus.agents.runtime.own_code.child.task import ONLY_ARRAYS, WrongResult, first_model
 from fedbus.agents.runtime.own_code.process import CodeProcess
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source, read_source
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
@@ -62,6 +62,8 @@ def write_model(
         model = _read_arrays(initial)
     else:
         model = _read_state_dict(initial, start()) if initial else start().call("initial", seed=seed)
+    if source.app and all(dtype == "uint8" for dtype in model["dtypes"].values()):
+        raise OwnCodeError(f"{initial} holds only bytes", hint=ONLY_ARRAYS)
     tensors, count = [], 0
     for name, shape in model["shapes"].items():
         tensors.append(CodeTensor(name=name, shape=tuple(shape), offset=count, dtype=model["dtypes"][name]))
@@ -103,4 +105,8 @@ def _read_state_dict(path: Path, process: CodeProcess) -> dict[str, Any]:
     except OwnCodeError as error:
         if "--python" in error.hint:
             raise
-        raise OwnCodeError(f"{path} is not a state_dict with only finite weights", hint=_FILES) from error
+        if error.problem == "wrong_shape":
+            raise OwnCodeError(
+                f"{path} is not a state_dict that fedbus can use: {error.message}", hint=error.hint
+            ) from None
+        raise OwnCodeError(f"{path} is not a state_dict", hint=_FILES) from error

@@ -21,6 +21,12 @@ TIME_LIMIT_S = 24 * 3600.0
 _UNFIT = 78
 _PYTHON_HINT = "name an interpreter that has the code's packages, as in --python .venv/bin/python"
 _PACKAGE_HINT = "install it on that machine, or name an interpreter that has it: --python, or sources.python in a file"
+_CONFIG_HINT = (
+    "the ServerApp does not run, so the run needs its config as --param, and a site sets context.node_config with "
+    f"--node-config; {GUIDE}"
+)
+_FIXED_VARIABLES = {"PYTHONHASHSEED": "0", "FLWR_TELEMETRY_ENABLED": "0"}
+"""These replace inherited values. Dask's nanny sets another hash seed, which would change the order of a set."""
 # The child's modules get a package of their own, so that no folder of fedbus is on the user's module path.
 _START = f"""
 import sys
@@ -62,7 +68,7 @@ class CodeProcess:
                     stdin=subprocess.DEVNULL,
                     stdout=2,
                     pass_fds=[theirs.fileno()],
-                    env={"PYTHONHASHSEED": "0", **inherited, **(environment or {}), "FLWR_TELEMETRY_ENABLED": "0"},
+                    env={**inherited, **(environment or {}), **_FIXED_VARIABLES},
                     process_group=guard.pid,
                 )
             except OSError as error:
@@ -100,7 +106,7 @@ class CodeProcess:
 
         try:
             wire = Wire(self._socket, watch)
-            wire.send({"call": name, "seed": 0, **request})
+            wire.send({"call": name, "seed": 0, "entropy": None, **request})
             reply = wire.receive()
         except ConnectionError:
             self.close()
@@ -108,18 +114,25 @@ class CodeProcess:
         except BaseException:
             self._running.close()
             raise
-        if "wrong" in reply:
+        if error := self._error_in(reply, what):
             self.close()
-            message, hint = reply["wrong"]
-            raise OwnCodeError(f"{self._source.name}: {message}", hint=hint, problem="wrong_shape")
-        if "raised" in reply:
-            self.close()
-            hint = f"the ServerApp does not run, so the run needs its config as --param; {GUIDE}"
-            hint = hint if self._source.app and "KeyError" in reply["raised"] else GUIDE
-            raise OwnCodeError(
-                f"{what} failed:\n{reply['raised']}", hint=_PACKAGE_HINT if reply["lacks_package"] else hint
-            )
+            raise error
         return reply
+
+    def _error_in(self, reply: Mapping[str, Any], what: str) -> OwnCodeError | None:
+        if "shared_file" in reply:
+            return OwnCodeError(f"{what} writes {reply['shared_file']}, which the real training would share")
+        if "wrong" in reply:
+            message, hint = reply["wrong"]
+            return OwnCodeError(f"{self._source.name}: {message}", hint=hint, problem="wrong_shape")
+        if "raised" not in reply:
+            return None
+        hint = GUIDE
+        if reply["lacks_package"]:
+            hint = _PACKAGE_HINT
+        elif self._source.app and reply["lacks_key"]:
+            hint = _CONFIG_HINT
+        return OwnCodeError(f"{what} failed:\n{reply['raised']}", hint=hint)
 
     def _ended(self, what: str) -> OwnCodeError:
         if (status := self._child.returncode) == _UNFIT:

@@ -1,4 +1,4 @@
-"""Turn the replies of own code into an update and into scores. Sites and simulations share this."""
+"""Turn a reply of own code into an update, and check its values. Sites and simulations share this."""
 
 from __future__ import annotations
 
@@ -7,15 +7,12 @@ from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
-from pydantic import ValidationError
 
-from fedbus.agents.core.schemas.real_users import ScoreSums, UserSums
-from fedbus.agents.core.schemas.results import MAX_METRICS
+from fedbus.agents.core.learning.limits import largest_magnitude
 from fedbus.agents.runtime.own_code.source import OwnCodeError
 from fedbus.artifacts.code_manifest import CodeTensor
 from fedbus.artifacts.manifest import TrainableTensor
 
-_LARGEST = float(np.finfo(np.float32).max)
 _COUNTER = (), "int64"
 
 
@@ -25,7 +22,10 @@ def _dtype(tensor: TrainableTensor) -> str:
 
 def layout_of(tensors: Sequence[TrainableTensor]) -> dict[str, Any]:
     """Return the ``shapes`` and ``dtypes`` with which the child splits the parameters."""
-    return {"shapes": {it.name: it.shape for it in tensors}, "dtypes": {it.name: _dtype(it) for it in tensors}}
+    return {
+        "shapes": {tensor.name: tensor.shape for tensor in tensors},
+        "dtypes": {tensor.name: _dtype(tensor) for tensor in tensors},
+    }
 
 
 def update_in(
@@ -46,18 +46,26 @@ def update_in(
     return delta, None if state is None else state.tobytes()
 
 
-def finite_means(reply: Mapping[str, Any]) -> dict[str, float]:
-    """Return the means in the reply of ``evaluate`` that are defined."""
-    return {name: mean for name, mean in reply.get("means", {}).items() if abs(mean) <= _LARGEST}
+def check_update(delta: NDArray[np.float32], tensors: Sequence[TrainableTensor], bound: float, users: int) -> None:
+    """Raise OwnCodeError with the name of the tensor if a value of an update is not finite, or above ``bound``.
 
-
-def sums_of(means: dict[str, float], examples: int) -> UserSums:
-    """Return the sums of a user with these means, or raise OwnCodeError."""
-    try:
-        return UserSums(parts=(ScoreSums(examples=examples, means=means),))
-    except ValidationError:
-        raise OwnCodeError(
-            f"evaluate returned too many means, or an invalid name: {list(means)[: MAX_METRICS + 1]}",
-            hint=f"return at most {MAX_METRICS}; a name is a letter and up to 63 letters, digits, spaces or _./@-",
-            problem="wrong_shape",
-        ) from None
+    Args:
+        users: the number of users in a round. The bound falls with it, because their updates share one sum.
+    """
+    if largest_magnitude(delta) <= bound:
+        return
+    for tensor in tensors:
+        values = delta[tensor.span]
+        if not np.isfinite(values).all():
+            raise OwnCodeError(
+                f"training has left a NaN or an infinity in {tensor.name}: {values[~np.isfinite(values)][0]}",
+                hint="look for gaps or huge values in the data, or ask the coordinator for a lower learning rate",
+                problem="not_finite",
+            )
+    worst = max(tensors, key=lambda tensor: largest_magnitude(delta[tensor.span]))
+    raise OwnCodeError(
+        f"training has changed a value of {worst.name} by {largest_magnitude(delta):.4g}, and a round of {users:,} "
+        f"takes up to {bound:.4g}; the more take part, the lower this limit is",
+        hint="standardise the inputs, or lower the learning rate; leave counters out of the parameters",
+        problem="too_large",
+    )

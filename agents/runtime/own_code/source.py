@@ -47,6 +47,7 @@ class Source:
     Attributes:
         files: the contents by their paths in ``folder``, with LF as line ends.
         app: the ``module:attribute`` of a Flower app. ``config`` is its run config.
+        server_app: the same for its ServerApp, which does not run.
     """
 
     name: str
@@ -56,6 +57,7 @@ class Source:
     functions: frozenset[str]
     app: str = ""
     config: Mapping[str, Any] = field(default_factory=dict)
+    server_app: str = ""
 
 
 def read_source(code: str) -> Source:
@@ -132,14 +134,16 @@ def _flower_app(folder: Path) -> Source:
     files = {"pyproject.toml": _read(folder / "pyproject.toml")}
     try:
         table = tomllib.loads(files["pyproject.toml"].decode())["tool"]["flwr"]["app"]
-        app, config = table["components"]["clientapp"], dict(_flattened(table.get("config", {})))
+        app = table["components"]["clientapp"]
+        server_app = str(table["components"].get("serverapp", ""))
+        config = dict(_flattened(table.get("config", {})))
     except (ValueError, KeyError, TypeError) as error:
         message = f"{folder / 'pyproject.toml'} names no clientapp in [tool.flwr.app.components]: {error!r}"
         raise OwnCodeError(message) from None
     files |= _modules_below(folder)
     listing = json.dumps({name: hashlib.sha256(content).hexdigest() for name, content in sorted(files.items())})
     digest = hashlib.sha256(listing.encode()).hexdigest()
-    return Source(folder.name, folder, files, digest, FUNCTIONS - {"initial", "save"}, app, config)
+    return Source(folder.name, folder, files, digest, FUNCTIONS - {"initial", "save"}, app, config, server_app)
 
 
 def _modules_below(folder: Path) -> dict[str, bytes]:

@@ -13,6 +13,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
 from fedbus.agents.runtime.location import SEEN_BY_SITES, read_site
+from fedbus.agents.runtime.run_control.code_notices import code_notices
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER, UserExamples, manifest_in, partition_for, users_in
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.artifacts.task_type_names import OWN_CODE
@@ -36,8 +37,7 @@ def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
     lines = []
     if source := sources.code and sources.code.source:
         text = b"\n".join(source.files.values()).decode(errors="replace")
-        unread = [name for name in config.params if not re.search(rf"""["'.]{re.escape(name)}\b""", text)]
-        lines += [f"{source.name} never names the param {name}, so it may have no effect." for name in unread]
+        lines += code_notices(config, source)
         names = sorted({*_FILE_NAME.findall(text)} - source.files.keys())
         if files := [name for name in names if os.path.isfile(name) or os.path.isfile(source.folder / name)]:
             lines.append(

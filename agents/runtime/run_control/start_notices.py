@@ -12,6 +12,8 @@ from fedbus.agents.core.rounds.running_statistics import batch_norms_of
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import built_in
+from fedbus.agents.runtime.own_code.source import read_source
+from fedbus.agents.runtime.run_control.code_notices import code_notices
 from fedbus.agents.runtime.run_control.data_notices import DataNotice, data_notices, stored_data_notices
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources
@@ -41,6 +43,8 @@ async def start_notices(
         has_sites, notices = dataset.has_sites, stored_data_notices(config, dataset)
     elif isinstance(sources, SiteSources):
         parameters, has_sites, notices = sources.manifest.trainable_count, False, []
+        if sources.code:
+            notices += [DataNotice(text, True) for text in code_notices(config, read_source(sources.code))]
     else:
         files = sources.data if isinstance(sources, DataForModel) else sources
         has_sites, notices = bool(files.sites), data_notices(config, files)

@@ -145,7 +145,8 @@ def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
         return vars(row) | spent | {"own_accuracy_before": view.rounds[row.round].base_agreement if row.round else None}
 
     columns = _columns_of(view, _ROUND_COLUMNS)
-    scores = view.scored.values() if view.real_users else ()
+    has_own_code = view.started is not None and view.started.config.code_digest
+    scores = view.scored.values() if view.real_users or has_own_code else ()
     own = dict.fromkeys(each for it in scores for each in it.score.measures() if each is not view.has.metric)
     columns |= {each.key: float for each in own} | ({"scored_by": str} if view.real_users else {})
     named = {view.has.metric.key if name == ACCURACY.key else name: kind for name, kind in columns.items()}

@@ -12,7 +12,7 @@ from typing import Protocol
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
 from fedbus.agents.tools.simulation.devices import Fleet
-from fedbus.agents.tools.simulation.learner import RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.learner import RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
 from fedbus.agents.tools.simulation.time_shares import TimeShares
 
 CLIENT = "simulation"
@@ -33,7 +33,7 @@ class Crew(Protocol):
 class ScoringCrew(Crew, Protocol):
     """Also evaluates the run's models: the processes of this machine, or the workers of a cluster."""
 
-    def evaluate(self, model: Vector) -> None:
+    def evaluate(self, model: Vector, end: RoundEnd) -> None:
         """Begin to evaluate a model."""
 
     def scores(self) -> Scores:

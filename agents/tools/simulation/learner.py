@@ -26,6 +26,7 @@ from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.privacy.client_uploads import RoundUploads, uploads_for
 from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
@@ -101,6 +102,23 @@ class RoundInputs:
 
 
 @dataclass(frozen=True)
+class RoundEnd:
+    """What the evaluation of own code needs besides the model. The default describes the base model.
+
+    Attributes:
+        states: the states that the users have after the round.
+        training: the metrics of the round's updates, in the order of their users' names.
+    """
+
+    round: int = 0
+    states: Mapping[str, bytes] = field(default_factory=dict)
+    training: tuple[ScoreSums, ...] = ()
+
+
+BEFORE_TRAINING = RoundEnd()
+
+
+@dataclass(frozen=True)
 class TrainedUpdate:
     """The result of one user's task.
 
@@ -111,6 +129,7 @@ class TrainedUpdate:
         problem: why the task cannot be done; empty if it was.
         summed_bytes: the size of the encoded update, if a worker has summed it.
         total: the partial sum of this update and of the summed ones since the last such sum.
+        training: the metrics that own code has returned.
     """
 
     user: str
@@ -122,6 +141,7 @@ class TrainedUpdate:
     state: bytes | None = None
     summed_bytes: int = 0
     total: bytes = b""
+    training: ScoreSums | None = None
 
 
 @dataclass(frozen=True)
@@ -189,7 +209,7 @@ class Learner(ABC):
         """Train the tasks of a round, and yield their updates in the same order."""
 
     @abstractmethod
-    def scores(self, model: Vector) -> Scores:
+    def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
         """Return the scores of the model with these trainable parameters."""
 
     def cpu_seconds(self, jobs: float, total: float) -> CpuSeconds:
@@ -255,7 +275,7 @@ class EngineLearner(Learner):
             examples, task = pooled.examples, task.model_copy(update={"labels": tuple(pooled.labels.tolist())})
         return TaskInputs(task, shared.spec, examples, shared.base, shared.end_of(task.user), vectors, shared.predicts)
 
-    def scores(self, model: Vector) -> ModelScores:
+    def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> ModelScores:
         """Return the scores of the model with these trainable parameters."""
         return self._scorer.scores_now(model)
 

@@ -8,6 +8,7 @@ of their virtual arrival, and the scores of a model before the end of the next r
 from __future__ import annotations
 
 import hashlib
+import logging
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
@@ -19,7 +20,7 @@ import numpy as np
 
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.learning.limits import OUTLIER_NORM
-from fedbus.agents.core.learning.score_sums import PooledSums
+from fedbus.agents.core.learning.score_sums import PooledSums, with_training
 from fedbus.agents.core.learning.scores import ModelScores, details_of, evaluation_of
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.plan import RunState
@@ -40,15 +41,17 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
 from fedbus.agents.runtime.driver import Driver, without_waiting
+from fedbus.agents.runtime.own_code.source import OwnCodeError
 from fedbus.agents.runtime.pooling import evaluation_of_means
 from fedbus.agents.runtime.run_control.run_sources import user_name
 from fedbus.agents.tools.simulation.arrivals import Arrival, Arrivals, Crew, ScoringCrew
 from fedbus.agents.tools.simulation.helpers import SimulatedHelpers
-from fedbus.agents.tools.simulation.learner import RoundInputs, Scores, Vector
+from fedbus.agents.tools.simulation.learner import BEFORE_TRAINING, RoundEnd, RoundInputs, Scores, Vector
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
@@ -56,6 +59,7 @@ from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 
+log = logging.getLogger(__name__)
 Agent = Literal["dispatcher", "gateway", "aggregator"]
 AGENTS: tuple[Agent, ...] = get_args(Agent)
 """The agents that keep state about open rounds. The others react to single events."""
@@ -92,7 +96,7 @@ class Evaluations(Protocol):
     def are_waiting(self) -> bool:
         """Whether ``next`` has an event."""
 
-    def begin(self, number: int, model: Ref) -> None:
+    def begin(self, model: Ref, end: RoundEnd) -> None:
         """Begin to evaluate the model of a round."""
 
     def next(self) -> Payload:
@@ -152,6 +156,8 @@ class SimulatedRun(Driver):
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
         self._evaluations = evaluations
+        self._training: dict[str, ScoreSums | None] = {}
+        """The metrics that own code has returned with the newest update of each user."""
         self._protection = protection_of(started.config)
         self._helpers = SimulatedHelpers(started, objects, has_masks=keeps_updates)
 
@@ -160,7 +166,7 @@ class SimulatedRun(Driver):
         if self._watch is not None:
             for stored in self._log:
                 self._watch(stored)
-        self._evaluations.begin(0, self._started.base_model)
+        self._evaluations.begin(self._started.base_model, BEFORE_TRAINING)
         for joined in self._helpers.joined():
             self._publish(joined)
         self._publish(RoundStarted(run=self._started.run, round=1))
@@ -310,6 +316,8 @@ class SimulatedRun(Driver):
             self._objects.contents[trained.sha256] = trained.data
         # The end of the round may leave such an update out, and the sum cannot give it back without its bytes.
         self._adds_early &= (trained.norm or 0.0) <= OUTLIER_NORM
+        if self._started.config.code_digest:
+            self._training[task.user] = trained.training
         self._publish(submitted)
         self._submitted += 1
         if not trained.summed_bytes:
@@ -380,8 +388,20 @@ class SimulatedRun(Driver):
             if before is not None and before != data.server_state and not self._keeps_updates:
                 # Only this round needed these vectors.
                 self._objects.contents.pop(before.sha256, None)
-            self._evaluations.begin(data.round, data.model)
+            self._evaluations.begin(data.model, self._end_of(data.round))
         self._publish(data)
+
+    def _end_of(self, number: int) -> RoundEnd:
+        """Return the states and the metrics after a closed round. Only own code evaluates with them."""
+        if not self._started.config.code_digest:
+            return RoundEnd(number)
+        counted = sorted(self._aggregator.rounds[number].state.counted)
+        training = tuple(sums for user in counted if (sums := self._training.get(user)))
+        kept = self._dispatcher.states
+        # As at a site, `evaluate` gets no control variate.
+        users = () if kept.are_controls else self._dataset.users
+        states = {user.user: self._states.read(ref) for user in users if (ref := kept.of(user.user))}
+        return RoundEnd(number, states, training)
 
 
 class HeldOutEvaluations:
@@ -404,7 +424,7 @@ class HeldOutEvaluations:
     ) -> None:
         self._started, self._classes, self._objects, self._crew = started, classes, objects, crew
         self._models = KeptModels(started, objects, keeps_all=keeps_models)
-        self._waiting = deque[tuple[int, Ref]]()
+        self._waiting = deque[tuple[Ref, RoundEnd]]()
         """The models whose evaluation has begun, with their rounds."""
         self._base: Scores | None = None
 
@@ -413,31 +433,48 @@ class HeldOutEvaluations:
         """Whether a model has no scores yet."""
         return bool(self._waiting)
 
-    def begin(self, number: int, model: Ref) -> None:
-        """Begin to evaluate the model of round ``number``. The unchanged base model is not evaluated again."""
-        if number == 0 or model.sha256 != self._started.base_model.sha256:
-            self._crew.evaluate(np.frombuffer(self._objects.read(model), "<f4"))
-        self._waiting.append((number, model))
-        self._models.add(number, model)
+    def begin(self, model: Ref, end: RoundEnd) -> None:
+        """Begin to evaluate the model of a round."""
+        if not self._repeats_base(model, end):
+            self._crew.evaluate(np.frombuffer(self._objects.read(model), "<f4"), end)
+        self._waiting.append((model, end))
+        self._models.add(end.round, model)
 
-    def next(self) -> ModelEvaluated:
+    def _repeats_base(self, model: Ref, end: RoundEnd) -> bool:
+        """Return whether the base model's scores hold for a round. Those of own code also depend on round and state."""
+        started = self._started
+        return end.round > 0 and model.sha256 == started.base_model.sha256 and not started.config.code_digest
+
+    def next(self) -> ModelEvaluated | EvaluationFailed:
         """Return the event with the scores of the oldest model without any, and wait for them."""
-        number, model = self._waiting.popleft()
-        is_base = number > 0 and model.sha256 == self._started.base_model.sha256
-        scores = self._base if is_base else self._crew.scores()
+        model, end = self._waiting.popleft()
+        try:
+            scores = self._base if self._repeats_base(model, end) else self._crew.scores()
+        except OwnCodeError as error:
+            if end.round or error.problem != "code_failed":
+                raise
+            return self._without_base(model, error)
         assert scores is not None, "the base model is evaluated first"
         base = self._base = self._base or scores
-        self._models.fold(evaluated := self._event(number, model, base, scores))
+        self._models.fold(evaluated := self._event(end, model, base, scores))
         return evaluated
 
-    def _event(self, number: int, model: Ref, base: Scores, scores: Scores) -> ModelEvaluated:
+    def _without_base(self, model: Ref, error: OwnCodeError) -> EvaluationFailed:
+        """Go on without a base score, as sites do. Flower never evaluates before the first training."""
+        log.warning("the first model gets no score, and the run goes on: %s", error.message)
+        self._base = PooledSums(0)
+        return EvaluationFailed(run=self._started.run, round=0, model=model.sha256, reason="evaluate raised an error")
+
+    def _event(self, end: RoundEnd, model: Ref, base: Scores, scores: Scores) -> ModelEvaluated:
+        number = end.round
         if isinstance(scores, PooledSums):
             assert isinstance(base, PooledSums)
+            scores.training.extend(end.training)
             return evaluation_of_means(self._started, number, model.sha256, base, scores)
         assert isinstance(base, ModelScores)
         details = details_of(self._classes, base, scores)
         ref = self._objects.add(details.model_dump_json().encode(), JSON_TYPE)
-        return evaluation_of(
+        event = evaluation_of(
             self._started.run,
             number,
             model.sha256,
@@ -447,6 +484,7 @@ class HeldOutEvaluations:
             best_by=self._started.config.best_by,
             classes=self._classes,
         )
+        return event.model_copy(update={"updated": with_training(event.updated, end.training)})
 
 
 class KeptModels:
@@ -505,6 +543,10 @@ class _KeptStates:
         """Return the states by user with which the tasks of a round begin, and forget all that are not ``newest``."""
         self._states = {ref.sha256: self._states[ref.sha256] for ref in newest}
         return {task.user: self._states[task.state.sha256] for task in tasks if task.state is not None}
+
+    def read(self, state: Ref) -> bytes:
+        """Return the content of a user's newest state."""
+        return self._states[state.sha256]
 
     def end(self, newest: Collection[Ref]) -> None:
         """Add the newest states to the run's objects, because personal models are a result of the run."""

@@ -29,7 +29,7 @@ from typing import Any, NamedTuple
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.machine import ONE_THREAD, available_cores
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError
-from fedbus.agents.tools.simulation.learner import Learner, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.learner import Learner, RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
 from fedbus.agents.tools.simulation.partial_sums import train_and_sum
 from fedbus.agents.tools.simulation.processes import (
     FreshProcess,
@@ -83,7 +83,7 @@ class Elastic:
 
     def __init__(self, learner: Learner, most: int) -> None:
         self._learner, self._most, self._cores = learner, most, min(most, available_cores())
-        self._models = deque[Vector]()
+        self._models = deque[_Evaluation]()
         """The models to evaluate in this process."""
         self._workers: _Workers | None = None
         self._was_long = False
@@ -162,14 +162,14 @@ class Elastic:
             log.warning("training goes on in one process, as with workers=1: %s", reason)
         self._most, self._was_long = 1, False
 
-    def evaluate(self, model: Vector) -> None:
+    def evaluate(self, model: Vector, end: RoundEnd) -> None:
         """Begin to evaluate a model. A worker can do that beside a round that is too short to be split."""
         if self._forks and START_METHOD == "fork" and self._most > 1 and self._scoring.seconds > FORK_S * self._most:
             self._employ()
         if self._workers:
-            self._workers.evaluate(model)
+            self._workers.evaluate(model, end)
         else:
-            self._models.append(model)
+            self._models.append(_Evaluation(model, end))
 
     def scores(self) -> Scores:
         """Return the result of the oldest evaluation, and wait for it."""
@@ -178,7 +178,7 @@ class Elastic:
         evaluate = self._jobs.timed(self._learner.scores)
         # The first evaluation also opens the model, so it does not tell how long the others take.
         is_first, self._has_scored = not self._has_scored, True
-        return (evaluate if is_first else self._scoring.timed(evaluate))(self._models.popleft())
+        return (evaluate if is_first else self._scoring.timed(evaluate))(*self._models.popleft())
 
     def _employ(self) -> _Workers | None:
         """Return the workers, or None if they cannot start. New ones get the models that wait for their evaluation."""
@@ -189,7 +189,7 @@ class Elastic:
                 self._stay_alone(f"the function uses something that cannot be copied to a worker ({error})")
                 return None
             while self._models:
-                self._workers.evaluate(self._models.popleft())
+                self._workers.evaluate(*self._models.popleft())
         return self._workers
 
 
@@ -212,6 +212,13 @@ class _Training(NamedTuple):
     tasks: Sequence[TaskAssigned]
     shared: RoundInputs | None
     states: dict[str, bytes]
+
+
+class _Evaluation(NamedTuple):
+    """The job to evaluate the model of a round."""
+
+    model: Vector
+    end: RoundEnd
 
 
 @dataclass
@@ -251,7 +258,7 @@ class _Workers:
 
     def __init__(self, learner: Learner, count: int, *, forks: bool) -> None:
         self._learner = learner
-        self._waiting = deque[tuple[int, _Training | Vector]]()
+        self._waiting = deque[tuple[int, _Training | _Evaluation]]()
         self._workers: dict[Connection, _Worker] = {}
         self._mailboxes: list[Mailbox] = []
         self._results: dict[int, Any] = {}
@@ -333,9 +340,9 @@ class _Workers:
         self._hand_out()
         return (update for job in jobs for update in self._result(job))
 
-    def evaluate(self, model: Vector) -> None:
+    def evaluate(self, model: Vector, end: RoundEnd) -> None:
         """Begin to evaluate a model."""
-        self._evaluations.append(self._begin(model))
+        self._evaluations.append(self._begin(_Evaluation(model, end)))
         self._hand_out()
 
     def scores(self) -> Scores:
@@ -343,7 +350,7 @@ class _Workers:
         scores: Scores = self._result(self._evaluations.popleft())
         return scores
 
-    def _begin(self, job: _Training | Vector) -> int:
+    def _begin(self, job: _Training | _Evaluation) -> int:
         self._next_job += 1
         self._waiting.append((self._next_job, job))
         return self._next_job
@@ -446,10 +453,10 @@ def _work(
     shared, jobs, learner.arithmetic.seconds, learner.child_seconds = None, Stopwatch(), 0.0, 0.0
 
     @jobs.timed
-    def result_of(job: _Training | Vector) -> object:
+    def result_of(job: _Training | _Evaluation) -> object:
         nonlocal shared
         if not isinstance(job, _Training):
-            return learner.scores(job)
+            return learner.scores(*job)
         shared = job.shared or shared
         assert shared is not None
         return train_and_sum(learner, job.tasks, replace(shared, states=job.states))

@@ -84,9 +84,11 @@ class SiteGateway(GatewayConnection):
 
     def readable(self, message: BaseModel) -> str:
         """Return the JSON of a message, as far as the gateway can read it."""
-        text = message.model_dump_json()
         if self._revision != FIRST_REVISION:
-            return text
+            return message.model_dump_json()
+        if isinstance(message, SiteEvaluation):
+            message = _without_training(message)
+        text = message.model_dump_json()
         return first_vocabulary().reduce_json(name_of(type(message)), text) or text
 
     def readable_frame(self, frame: str) -> str | None:
@@ -103,6 +105,16 @@ class SiteGateway(GatewayConnection):
         async with self._posting:
             self.record(path, json.loads(body))
             await patiently(partial(self.post, path, body, JSON_TYPE, {}))
+
+
+def _without_training(message: SiteEvaluation) -> SiteEvaluation:
+    """Remove the metrics of the training from a score, which has to follow from the sums that the gateway keeps."""
+    score = message.event.score
+    if not (score and message.sums and message.sums.training):
+        return message
+    metrics = {name: mean for name, mean in score.metrics.items() if name in message.sums.parts[0].means}
+    event = message.event.model_copy(update={"score": score.model_copy(update={"metrics": metrics})})
+    return message.model_copy(update={"event": event})
 
 
 class SiteSocket:

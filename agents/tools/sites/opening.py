@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
+from fedbus.agents.runtime.own_code.app_check import check_app
 from fedbus.agents.runtime.own_code.process import CodeProcess
 from fedbus.agents.runtime.own_code.source import read_source
 from fedbus.agents.tools.sites.code_learner import CodeLearner, as_site_problem, check_options
@@ -16,6 +17,7 @@ def first_summary(setup: SiteSetup) -> bytes | None:
     if setup.code:
         with as_site_problem():
             source = read_source(setup.code)
+            check_app(source)
             with contextlib.closing(CodeProcess(source, setup.python)) as process:
                 process.import_code()
                 if "load" in source.functions:

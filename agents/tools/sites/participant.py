@@ -11,17 +11,21 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.learning.limits import largest_magnitude, value_bound
+from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.rounds.plan import learning_rate_of, round_spec
 from fedbus.agents.core.rounds.user_selection import derived_seed, round_since_origin
 from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserEvaluated, UserJoined
-from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, UserSums
+from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.own_code.results import check_update
 from fedbus.agents.runtime.pooling import score_of_sums
+from fedbus.agents.tools.sites.code_learner import as_site_problem
+from fedbus.agents.tools.sites.doubts import doubts_of
 from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteProblemError, SiteRun, SiteSetup, Vector
-from fedbus.bus.process.files import replacing, write_atomically
+from fedbus.agents.tools.sites.round_files import RoundFiles
+from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
 
 log = logging.getLogger(__name__)
@@ -39,49 +43,39 @@ class Participant:
     """A site in a run. It keeps its state in the run's folder, so a restarted site continues with the same results."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun, learner: Learner) -> None:
-        self._setup, self.run, self.learner = setup, run, learner
+        self._setup = setup
+        self.run = run
+        self.learner = learner
+        self._states = RoundFiles(run.folder, "state")
+        self._metrics = RoundFiles(run.folder, "metrics")
         self._trains_alone = not run.started.config.skip_alone
+        self._has_explained_count = False
         self._scored = 0
-        """The round of the latest evaluation. Later ones still need their states."""
+        """The round of the latest evaluation. Later ones still need their states and metrics."""
 
     @property
     def joined(self) -> UserJoined:
         """The event with which the site accepts the run."""
         examples, held_out = self.learner.sizes
-        return UserJoined(run=self.run.started.run, user=self.run.site, examples=examples, held_out=held_out)
+        run = self.run
+        doubts = doubts_of(self._setup, run)
+        return UserJoined(run=run.started.run, user=run.site, examples=examples, held_out=held_out, doubts=doubts)
 
     def parameters(self, model: Ref) -> Vector:
         """Return the values of a model, without reading them into memory."""
         return np.memmap(self.run.file_of(model), "<f4", "r")
 
-    def _states_until(self, last: int) -> list[Path]:
-        states = {int(path.suffix[1:]): path for path in self.run.folder.glob("state.*")}
-        return [states[number] for number in sorted(states) if number <= last]
-
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
         """Train a task. The metrics have no loss, because that of a step describes only a few examples."""
-        began, base = time.monotonic(), self.parameters(spec.base_model)
+        began = time.monotonic()
+        base = self.parameters(spec.base_model)
+        self._forget_from(task.round)
         # Only a control variate goes to the server, whose strategy needs it.
-        earlier = self._states_until(task.round - 1)
-        state = self.run.file_of(task.state) if task.state else earlier.pop() if earlier else None
+        state = self.run.file_of(task.state).read_bytes() if task.state else self._states.newest(task.round - 1)
         control = self.parameters(spec.control)[: len(base)] if spec.control else None
-        local, fetched = (
-            LocalTask(spec, task.seed, check, state.read_bytes() if state else None, control),
-            time.monotonic(),
-        )
-        trained = self.learner.train(base, local)
-        if not np.isfinite(largest := largest_magnitude(trained.delta)):
-            raise SiteProblemError(
-                "not_finite",
-                f"the parameters have a NaN or an infinity after the training of round {task.round}",
-                hint="look for gaps or huge values in the data, or ask the coordinator for a lower learning rate",
-            )
-        if largest > (bound := value_bound(self.run.started.config.selected_users, MAX_WEIGHT)):
-            raise SiteProblemError(
-                "too_large",
-                f"round {task.round} has changed a parameter by {largest:.4g}, and the run takes up to {bound:.4g}",
-                hint="standardise the inputs, or lower the learning rate; leave counters out of the parameters",
-            )
+        fetched = time.monotonic()
+        trained = self.learner.train(base, LocalTask(spec, task.seed, check, state, control))
+        self._check_update(trained.delta)
         examples = min(trained.examples, MAX_WEIGHT)
         metrics = UpdateMetrics(
             predictions=(),
@@ -93,56 +87,141 @@ class Participant:
             own_examples=True,
             platform="native",
         )
+        if trained.metrics:
+            self._metrics.write(task.round, trained.metrics.model_dump_json().encode())
+        for files in (self._states, self._metrics):
+            files.drop_outdated(min(task.round - 1, self._scored))
         if spec.has_control:
-            return TaskResult(trained.delta, metrics, np.frombuffer(trained.state or local.state or b"", "<f4"))
+            return TaskResult(trained.delta, metrics, np.frombuffer(trained.state or state or b"", "<f4"))
         if trained.state is not None:
-            write_atomically(self.run.folder / f"state.{task.round}", trained.state)
-        for path in self._states_until(min(task.round - 1, self._scored))[:-1]:
-            path.unlink()
+            self._states.write(task.round, trained.state)
         return TaskResult(trained.delta, metrics)
+
+    def _forget_from(self, number: int) -> None:
+        """Delete the results of this round and of later ones. A coordinator that was restored repeats these rounds."""
+        rounds = self._states.rounds()
+        if number > 1 and rounds and rounds[0] >= number and rounds[-1] > number:
+            log.warning(
+                "%s: the run went back to round %d, and the state from before it is gone, so the site has none",
+                self.run.started.run,
+                number,
+            )
+        self._states.drop_from(number)
+        self._metrics.drop_from(number)
+
+    def _check_update(self, delta: Vector) -> None:
+        sites = self.run.started.config.selected_users
+        with as_site_problem():
+            check_update(delta, self.run.manifest.trainable, value_bound(sites, MAX_WEIGHT), sites)
 
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
         """Measure the model of a round, and one that the site has trained alone for as many rounds."""
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         self._scored = number
-        state = states[-1].read_bytes() if (states := self._states_until(number)) else None
-        sums = self.learner.evaluate(self.parameters(model), replace(self._own_task(number, check), state=state))
+        sums = self._held_out_sums(number, model, check)
+        stored = self._metrics.of(number)
+        training = ScoreSums.model_validate_json(stored) if stored else None
+        if sums == "no_evaluate" and training:
+            # The metrics of the training are the only scores, so the training examples weigh them.
+            return self._measured(event, UserSums(parts=(training,)), None)
         if not isinstance(sums, UserSums):
-            return Measured(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
-        score, alone = self._score(sums), self._alone(number, check) if number and self._trains_alone else None
+            return Measured(_without_scores(event, sums))
+        alone = self._alone(number, check) if number and self._trains_alone else None
+        plain = self._measured(event, sums, alone)
+        if training is None:
+            return plain
+        full = self._measured(event, sums.model_copy(update={"training": training}), alone)
+        if plain.message.sums is None or not self._are_enough(training.examples, "metrics of train"):
+            return full._replace(message=plain.message)
+        return full
+
+    def _held_out_sums(self, number: int, model: Ref, check: Callable[[], None]) -> UserSums | Problem:
+        task = replace(self._own_task(number, model, check), state=self._states.newest(number))
+        try:
+            return self.learner.evaluate(self.parameters(model), task)
+        except SiteProblemError as error:
+            # Flower never evaluates before the first training, so code may rely on a state.
+            if number or error.problem != "code_failed":
+                raise
+            log.warning(
+                "%s: the first model gets no score, and the site goes on: %s", self.run.started.run, error.message
+            )
+            return error.problem
+
+    def _measured(self, event: UserEvaluated, sums: UserSums, alone: Score | None) -> Measured:
+        """Return the scores, with a message that has them only if the site's rules let them leave."""
+        score = self._score(sums)
         examples = sum(part.examples for part in sums.parts)
-        if self._setup.keeps_scores or examples < 2 * self._setup.min_count:
-            event = event.model_copy(update={"problem": "kept" if self._setup.keeps_scores else "too_few"})
-            return Measured(SiteEvaluation(event=event), score, alone)
+        if self._setup.keeps_scores:
+            return Measured(_without_scores(event, "kept"), score, alone)
+        if not self._are_enough(examples, "scores"):
+            return Measured(_without_scores(event, "too_few"), score, alone)
         event = event.model_copy(update={"examples": examples, "score": score, "alone": alone})
         return Measured(SiteEvaluation(event=event, sums=sums), score, alone)
+
+    def _are_enough(self, examples: int, what: str) -> bool:
+        """Return whether means over so many examples may leave the site. The first refusal logs both numbers."""
+        needed = 2 * self._setup.min_count
+        if examples < needed and not self._has_explained_count:
+            self._has_explained_count = True
+            log.warning(
+                "%s: %s sends no %s: they describe %d examples, and --min-count %d needs %d",
+                self.run.started.run,
+                self.run.site,
+                what,
+                examples,
+                self._setup.min_count,
+                needed,
+            )
+        return examples >= needed
 
     def _score(self, sums: UserSums) -> Score:
         return score_of_sums(self.run.started.config, self.run.dataset.classes, sums)
 
-    def _own_task(self, number: int, check: Callable[[], None]) -> LocalTask:
+    def _own_task(self, number: int, model: Ref, check: Callable[[], None]) -> LocalTask:
         """Return a task with the seed and the settings of a round, but without the methods that need other sites."""
-        started, since = self.run.started, round_since_origin(self.run.started, number)
-        spec = round_spec(started, number, started.base_model, learning_rate_of(started.config, max(1, since)))
+        started = self.run.started
+        since = round_since_origin(started, number)
+        spec = round_spec(started, number, model, learning_rate_of(started.config, max(1, since)))
         spec = spec.model_copy(update={"has_control": False, "proximal": 0.0})
         return LocalTask(spec, derived_seed(started.config.seed, self.run.site, since), check)
 
     def _alone(self, number: int, check: Callable[[], None]) -> Score | None:
-        path, done, state = self.run.folder / "alone.npz", 0, b""
-        if path.exists():
-            with np.load(path) as saved:
-                done, parameters, state = int(saved["round"]), saved["parameters"], saved["state"].tobytes()
-        else:
-            parameters = self.parameters(self.run.started.base_model)
+        """Train the site's model alone up to a round, and return its score."""
+        path = self.run.folder / "alone.npz"
+        done, parameters, state = self._stored_alone(path, number)
+
+        def task_of(round_number: int) -> LocalTask:
+            task = self._own_task(round_number, self.run.started.base_model, check)
+            return replace(task, state=state or None, is_alone=True)
+
         try:
             for missing in range(done + 1, number + 1):
-                trained = self.learner.train(parameters, replace(self._own_task(missing, check), state=state or None))
-                parameters, state = np.asarray(parameters + trained.delta), trained.state or state
+                trained = self.learner.train(parameters, task_of(missing))
+                parameters = np.asarray(parameters + trained.delta)
+                state = trained.state or state
                 with replacing(path) as file:
                     np.savez(file, round=missing, parameters=parameters, state=np.frombuffer(state, np.uint8))
-            sums = self.learner.evaluate(parameters, replace(self._own_task(number, check), state=state or None))
+            sums = self.learner.evaluate(parameters, task_of(number))
         except SiteProblemError as error:
-            log.warning("the site stops training alone, and goes on with the others: %s", error.message)
+            log.warning(
+                "%s: %s does not train alone, which it does in a separate folder. It goes on with the others: %s",
+                self.run.started.run,
+                self.run.site,
+                error.message,
+            )
             self._trains_alone = False
             return None
         return self._score(sums) if isinstance(sums, UserSums) else None
+
+    def _stored_alone(self, path: Path, last: int) -> tuple[int, Vector, bytes]:
+        """Return the rounds, the parameters and the state of the model alone. Begin again if it is beyond ``last``."""
+        if path.exists():
+            with np.load(path) as saved:
+                if saved["round"] <= last:
+                    return int(saved["round"]), saved["parameters"], saved["state"].tobytes()
+        return 0, self.parameters(self.run.started.base_model), b""
+
+
+def _without_scores(event: UserEvaluated, problem: Problem) -> SiteEvaluation:
+    return SiteEvaluation(event=event.model_copy(update={"problem": problem}))

@@ -1,6 +1,7 @@
 """Simulate a run at sites on one machine. The sites work as live ones do, so the run ends with the same model.
 
-No site is ever absent. A problem ends the simulation with the full error, which a live site keeps to itself.
+The sites have no secret for their seeds, and none is ever absent.
+A problem ends the simulation with the full error, which a live site keeps to itself.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.blocking import run_to_end
-from fedbus.agents.tools.simulation.learner import RoundInputs, TrainedUpdate, checked_update
+from fedbus.agents.tools.simulation.learner import RoundEnd, RoundInputs, TrainedUpdate, checked_update
 from fedbus.agents.tools.simulation.run import KeptModels, SimulatedRun
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
@@ -107,7 +108,8 @@ class _Sites:
     def are_waiting(self) -> bool:
         return bool(self._events)
 
-    def begin(self, number: int, model: Ref) -> None:
+    def begin(self, model: Ref, end: RoundEnd) -> None:
+        number = end.round
         answers = []
         for name, member in self.members.items():
             with _naming(name):

@@ -35,6 +35,7 @@ from fedbus.agents.tools.sites.connection import SENT_LOG, SiteClient, SiteGatew
 from fedbus.agents.tools.sites.followed_run import WORK, FollowedRun, SiteContext
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.run_feed import RunRewoundError
+from fedbus.agents.tools.sites.seed_secret import with_secret
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.process.files import try_lock
 from fedbus.bus.process.logs import without_login
@@ -150,6 +151,7 @@ async def serve_site(
         sent = stack.enter_context((folder / SENT_LOG).open("a", encoding="utf-8"))
         if not try_lock(sent.fileno()):
             raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
+        setup = with_secret(setup, folder)
         gateway = SiteGateway(await stack.enter_async_context(http_client(address)), sent)
         objects = ClientObjects(address, default_cache())
         stack.push_async_callback(objects.close)

@@ -13,8 +13,9 @@ from fedbus.agents.core.schemas.setting_list import SourcesSpec, all_settings, f
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.own_code.app_check import check_app
 from fedbus.agents.runtime.own_code.model import write_initial
-from fedbus.agents.runtime.own_code.source import Source, read_source
+from fedbus.agents.runtime.own_code.source import FLOWER, Source, read_source
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
@@ -22,7 +23,6 @@ from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_field
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.task_type_names import OWN_CODE
 
-_FLOWER = "flower:"
 _OF_SERVER_DATA = ("images_per_user", "sources.data", "sources.held_out", "sources.partition", "sources.sites")
 _SCHEMA = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"
 
@@ -78,10 +78,15 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
 
 
 def settings_for_code(request: RunRequest, source: Source | None) -> dict[str, Any]:
-    """Return the settings with training on all examples, and with the defaults and the digest of any own code."""
+    """Return the settings with training on all examples, and with the defaults and the digest of any own code.
+
+    Raises:
+        OwnCodeError: the code is a Flower app that works only with its ServerApp.
+    """
     settings = tables_merged({"training": {"select": "all"}}, request.settings)
     if source is None:
         return settings
+    check_app(source)
     settings = tables_merged({"training": {"epochs": 1}}, settings) | {"code_digest": source.digest}
     if "initial" in source.functions or request.source("initial"):
         return tables_merged({"training": {"learning_rate": LEARNING_RATE}}, settings) | {"kind": OWN_CODE}
@@ -102,9 +107,11 @@ def code_of(request: RunRequest) -> str | None:
         return None
     code = str(request.settings["sources"]["code"])
     rates = [path for path, _ in flat(request.settings) if path.startswith("training.learning_rate")]
-    if code.startswith(_FLOWER) and rates:
+    if not code.startswith(FLOWER):
+        return str(request.folder / code)
+    if rates:
         raise WrongUsageError(f"a Flower app would ignore `{rates[0]}`", hint="set its config with `params`")
-    return _FLOWER * code.startswith(_FLOWER) + str(request.folder / code.removeprefix(_FLOWER))
+    return FLOWER + str(request.folder / code.removeprefix(FLOWER))
 
 
 def _check_sources(spec: SourcesSpec, functions: frozenset[str], *, has_own_model: bool) -> None:

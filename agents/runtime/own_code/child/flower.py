@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import numbers
 import pkgutil
-import re
+import sys
 import time
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import numpy as np
@@ -14,20 +16,28 @@ from flwr.common import EvaluateIns, FitIns, ndarrays_to_parameters, parameters_
 from flwr.compat.common import recorddict_compat as compat
 from flwr.proto import recorddict_pb2
 
-from .task import WrongResult, joined, split
+from .app_limits import NO_TRAINING, SECURE_AGGREGATION, SECURE_MODS
+from .task import ONLY_ARRAYS, WrongResult, joined, split
 
-_USUAL = re.compile(
-    r"(?:(?:eval|test|val|valid|validation)[-_ ])?(?:(?P<accuracy>acc|accuracy)|(?P<loss>(?:log_?)?loss))"
-)
+_FIRST_NODE = 2
+"""The id of the first site's node. Flower gives 1 to its server."""
 
 
 class FlowerApp:
     """An app with the Message API, or with a ``client_fn``."""
 
     def __init__(self, run: Any) -> None:
-        self._run, self._app = run, pkgutil.resolve_name(run.app)
+        self._run = run
+        self._app = pkgutil.resolve_name(run.app)
         self._has_client_fn = self._app._call is not None
-        self._node: dict[str, Any] = {}
+        self._node_config: dict[str, Any] = {}
+        if any(getattr(mod, "__name__", "") in SECURE_MODS for mod in self._app._mods):
+            raise WrongResult(*SECURE_AGGREGATION)
+        if not self._handles("train"):
+            raise WrongResult(*NO_TRAINING)
+
+    def _handles(self, call: str) -> bool:
+        return self._has_client_fn or f"{call}.default" in self._app._registered_funcs
 
     def describe(self, request: Any) -> dict[str, Any]:
         """Say whether the app mentions the key under which it gets a separate file of held-out examples."""
@@ -36,32 +46,40 @@ class FlowerApp:
     def load(self, request: Any) -> dict[str, Any]:
         """Keep the node's config. An app tells its numbers of examples only with its results."""
         site, sites = self._run.site, self._run.sites
-        self._node = {"data-path": request.data, "site": site}
-        self._node |= {"partition-id": sites.index(site), "num-partitions": len(sites)}
-        self._node |= {"held-out-path": request.held_out} if request.held_out else {}
+        config = {
+            "data-path": request.data,
+            "dataset-path": request.data,
+            "held-out-path": request.held_out or "",
+            "site": site,
+            "partition-id": sites.index(site),
+            "num-partitions": len(sites),
+            **request.node_config,
+        }
+        self._node_config = {name: value for name, value in config.items() if value != ""}
         return {"sizes": [None, None]}
+
+    def _content(self, request: Any) -> Any:
+        """Return the content of the message to the app, and free the request's parameters."""
+        arrays = split(request.parameters, self._run.shapes, self._run.dtypes)
+        del request.parameters
+        config = {"server-round": request.round, **self._run.params}
+        if not self._has_client_fn:
+            record = ArrayRecord({name: Array(array) for name, array in arrays.items()})
+            return RecordDict({"arrays": record, "config": ConfigRecord(config)})
+        parameters = ndarrays_to_parameters([*arrays.values()])
+        if request.call == "train":
+            return compat.fitins_to_recorddict(FitIns(parameters, config), False)
+        return compat.evaluateins_to_recorddict(EvaluateIns(parameters, config), False)
 
     def _ask(self, request: Any) -> tuple[Any, Any]:
         """Return the content of the app's reply, and its state afterwards."""
-        run, node = self._run, self._node["partition-id"] + 2
-        arrays, config = (
-            split(request.parameters, run.shapes, run.dtypes),
-            {"server-round": request.round, **run.params},
-        )
-        if not self._has_client_fn:
-            record = ArrayRecord({name: Array(array) for name, array in arrays.items()})
-            content = RecordDict({"arrays": record, "config": ConfigRecord(config)})
-        elif request.call == "train":
-            content = compat.fitins_to_recorddict(FitIns(ndarrays_to_parameters([*arrays.values()]), config), False)
-        else:
-            given = EvaluateIns(ndarrays_to_parameters([*arrays.values()]), config)
-            content = compat.evaluateins_to_recorddict(given, False)
-        del arrays, request.parameters
+        run = self._run
+        node = _FIRST_NODE + run.sites.index(run.site)
         # A state can come from the server, so it must never be a pickle.
         saved = recorddict_pb2.RecordDict.FromString(b"" if request.state is None else request.state.tobytes())
-        context = Context(1, node, dict(self._node), serde.recorddict_from_proto(saved), run.config | run.params)
+        context = Context(1, node, dict(self._node_config), serde.recorddict_from_proto(saved), run.config | run.params)
         metadata = Metadata(1, "task", 1, node, "", str(request.round), time.time(), 1e9, request.call)
-        reply = self._app(Message(content=content, metadata=metadata), context)
+        reply = self._app(Message(content=self._content(request), metadata=metadata), context)
         if not isinstance(reply, Message):
             raise WrongResult(f"the app returned a {type(reply).__name__}", "return a Message")
         if reply.has_error():
@@ -69,17 +87,30 @@ class FlowerApp:
         return reply.content, context.state
 
     def train(self, request: Any) -> dict[str, Any]:
-        """Return the trained parameters, the number of examples and the new state."""
+        """Return the trained parameters, the number of examples, the new state and the metrics."""
         if request.has_control:
             raise WrongResult("a Flower app returns no control variate", "use another strategy than scaffold")
-        (content, state), shapes = self._ask(request), self._run.shapes
+        with _measured_loaders() as rows_by_batches:
+            content, state = self._ask(request)
         if self._has_client_fn:
-            result = compat.recorddict_to_fitres(content, False)
-            arrays = {str(index): array for index, array in enumerate(parameters_to_ndarrays(result.parameters))}
-            examples = result.num_examples
+            arrays, examples, metrics = _result_of_fit(content)
         else:
             arrays = {name: each.numpy() for record in content.array_records.values() for name, each in record.items()}
-            examples, _ = _metrics(content)
+            examples, metrics = _metrics(content)
+        kept = np.frombuffer(serde.recorddict_to_proto(state).SerializeToString(), np.uint8)
+        has_state = len(kept) or request.state is not None
+        return {
+            "parameters": self._parameters(arrays, examples),
+            "state": kept if has_state else None,
+            "examples": examples,
+            "loader_rows": rows_by_batches.get(examples),
+            "metrics": _numeric(metrics),
+        }
+
+    def _parameters(self, arrays: dict[str, Any], examples: int) -> Any:
+        shapes = self._run.shapes
+        if arrays and all(array.dtype == np.uint8 and array.ndim == 1 for array in arrays.values()):
+            raise WrongResult("the app returned its model as bytes", ONLY_ARRAYS)
         if len(arrays) != len(shapes) or examples < 1:
             raise WrongResult(
                 f"the app returned {len(arrays)} arrays for {examples} examples, and the model has {len(shapes)}",
@@ -87,26 +118,35 @@ class FlowerApp:
             )
         if all(str(index) in arrays for index in range(len(shapes))):
             arrays = {name: arrays[str(index)] for index, name in enumerate(shapes)}
-        kept = np.frombuffer(serde.recorddict_to_proto(state).SerializeToString(), np.uint8)
-        has_state = len(kept) or request.state is not None
-        return {"parameters": joined(arrays, shapes), "examples": examples, "state": kept if has_state else None}
+        return joined(arrays, shapes)
 
     def evaluate(self, request: Any) -> dict[str, Any]:
-        """Return the metrics that are single numbers, or none if the app does not evaluate."""
+        """Return the number of examples and the metrics, or nothing if the app does not evaluate."""
+        if not self._handles("evaluate"):
+            return {}
+        with _measured_loaders() as rows_by_batches:
+            content, _ = self._ask(request)
         if self._has_client_fn:
-            result = compat.recorddict_to_evaluateres(self._ask(request)[0])
+            result = compat.recorddict_to_evaluateres(content)
             if result.status.code.name == "EVALUATE_NOT_IMPLEMENTED":
                 return {}
-            examples, metrics = result.num_examples, {**result.metrics, "loss": result.loss}
-        elif "evaluate.default" in self._app._registered_funcs:
-            examples, metrics = _metrics(self._ask(request)[0])
+            examples = result.num_examples
+            metrics = {**result.metrics, "loss": result.loss}
         else:
-            return {}
-        means = {name: float(value) for name, value in metrics.items() if isinstance(value, numbers.Real)}
-        for name in list(means):
-            if (usual := _USUAL.fullmatch(name.lower())) and usual.lastgroup not in means:
-                means[usual.lastgroup] = means.pop(name)
-        return {"means": means, "examples": examples}
+            examples, metrics = _metrics(content)
+        return {"examples": examples, "loader_rows": rows_by_batches.get(examples), "metrics": _numeric(metrics)}
+
+
+def _result_of_fit(content: Any) -> tuple[dict[str, Any], int, dict[str, Any]]:
+    """Return the arrays, the number of examples and the metrics in the reply of a ``NumPyClient``."""
+    result = compat.recorddict_to_fitres(content, False)
+    if result.status.code.name == "FIT_NOT_IMPLEMENTED":
+        raise WrongResult(*NO_TRAINING)
+    try:
+        arrays = parameters_to_ndarrays(result.parameters)
+    except (ValueError, EOFError):
+        raise WrongResult("the app returned its model as bytes", ONLY_ARRAYS) from None
+    return {str(index): array for index, array in enumerate(arrays)}, result.num_examples, result.metrics
 
 
 def _metrics(content: Any) -> tuple[int, dict[Any, Any]]:
@@ -115,3 +155,40 @@ def _metrics(content: Any) -> tuple[int, dict[Any, Any]]:
     if (examples := metrics.pop("num-examples", metrics.pop("num_examples", None))) is None:
         raise WrongResult("the app's reply has no metric num-examples", "add it, because it is the site's weight")
     return int(examples), metrics
+
+
+def _numeric(metrics: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the metrics that are numbers or lists of numbers. A ``NumPyClient`` can also return texts."""
+    found: dict[str, Any] = {}
+    for name, value in metrics.items():
+        if isinstance(value, numbers.Real):
+            found[name] = float(value)
+        elif isinstance(value, list):
+            found[name] = [float(each) for each in value]
+    return found
+
+
+@contextlib.contextmanager
+def _measured_loaders() -> Iterator[dict[int, int]]:
+    """Yield a dict that gets the rows of each DataLoader whose length the app takes, by that number of batches.
+
+    Many apps report ``len(loader)`` as their number of examples.
+    """
+    rows_by_batches: dict[int, int] = {}
+    if "torch.utils.data" not in sys.modules:
+        yield rows_by_batches
+        return
+    loader_class = sys.modules["torch.utils.data"].DataLoader
+    length_of = loader_class.__len__
+
+    def measured(loader: Any) -> int:
+        batches: int = length_of(loader)
+        with contextlib.suppress(TypeError):
+            rows_by_batches[batches] = len(loader.dataset)
+        return batches
+
+    loader_class.__len__ = measured
+    try:
+        yield rows_by_batches
+    finally:
+        loader_class.__len__ = length_of

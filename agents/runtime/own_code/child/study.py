@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Mapping, Sized
+from collections.abc import Mapping
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 import numpy as np
 
+from .counting import counted
 from .task import UserTask, WrongResult, as_array, checked_result, first_model, split
 
 
@@ -39,14 +40,10 @@ class Study:
 
     def load(self, request: Any) -> dict[str, Any]:
         """Let the code read the data, and return the numbers of training and held-out examples."""
-        parts = self._call("load", Path(request.data), held_out=request.held_out and Path(request.held_out))
-        if not (isinstance(parts, (tuple, list)) and len(parts) == 2 and all(isinstance(p, Sized) for p in parts)):
-            raise WrongResult(
-                f"load returned a {type(parts).__name__} that is not two things with a length",
-                "return the training examples and the held-out ones, such as two tables or lists",
-            )
+        held_out = Path(request.held_out) if request.held_out else None
+        parts, sizes = counted(self._call("load", Path(request.data), held_out=held_out))
         self._parts = [(lambda part=part: part, ()) for part in parts]
-        return {"sizes": [_length(part) for part in parts]}
+        return {"sizes": sizes}
 
     def take(self, request: Any) -> dict[str, Any]:
         """Keep the examples that fedbus has read. Each task gets a copy, which it may change."""
@@ -71,21 +68,26 @@ class Study:
         )
 
     def train(self, request: Any) -> dict[str, Any]:
-        """Return the trained parameters and the new state."""
+        """Return the trained parameters, the new state, and the metrics of the training."""
         task = self._task(request, 0)
         result = self._module.train(request.parameters, task)
+        metrics = {}
+        if isinstance(result, tuple) and len(result) == 3:
+            metrics = _metrics_in("train", result[2], 'return model, state, {"train_loss": 0.3}')
+            result = result[:2]
+        elif isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], Mapping):
+            # A dict can be meant as a state, which must not leave the site as metrics.
+            raise WrongResult(
+                "train returned a dict as its state, which has to be a float32 vector",
+                'metrics come third, as in: return model, None, {"train_loss": 0.3}',
+            )
         trained, state = checked_result(result, task, has_control=request.has_control)
-        return {"parameters": trained, "state": state}
+        return {"parameters": trained, "state": state, "metrics": metrics}
 
     def evaluate(self, request: Any) -> dict[str, Any]:
         """Return named means over the held-out examples."""
-        result, hint = self._module.evaluate(request.parameters, self._task(request, 1)), 'return {"loss": 0.3, ...}'
-        if not isinstance(result, Mapping):
-            raise WrongResult(f"evaluate returned a {type(result).__name__}, and not a dict", hint)
-        means = {str(name): as_array(name, np.nan if value is None else value) for name, value in result.items()}
-        if wrong := [name for name, mean in means.items() if mean.size != 1]:
-            raise WrongResult(f"evaluate returned an array as {wrong[0]}, and not one mean", hint)
-        return {"means": {name: float(mean.item()) for name, mean in means.items()}}
+        result = self._module.evaluate(request.parameters, self._task(request, 1))
+        return {"metrics": _metrics_in("evaluate", result, 'return {"loss": 0.3, ...}')}
 
     def save(self, request: Any) -> dict[str, Any]:
         """Let the code write a model in its own format."""
@@ -93,12 +95,16 @@ class Study:
         return {}
 
 
-def _length(part: Any) -> int:
-    """Return the number of examples. The length of ``(x, y)``, of a dict of columns or of a DataLoader is another."""
-    columns = list(part.values()) if isinstance(part, dict) else part if isinstance(part, tuple) else ()
-    if columns and (isinstance(columns[0], list) or getattr(columns[0], "shape", ())):
-        part = columns[0]
-    if hasattr(part, "batch_sampler"):
-        return len(part.sampler if isinstance(part.sampler, Sized) else part.dataset)
-    # A sparse matrix refuses `len`.
-    return int(part.shape[0]) if hasattr(part, "tocsr") else len(part)
+def _metrics_in(function: str, result: Any, hint: str) -> dict[str, Any]:
+    """Return a float or a list of floats for each name in the result of a function."""
+    if not isinstance(result, Mapping):
+        raise WrongResult(f"{function} returned a {type(result).__name__} as its metrics, and not a dict", hint)
+    metrics = {}
+    for name, value in result.items():
+        array = as_array(name, np.nan if value is None else value).astype(float)
+        if array.size == 1 and not isinstance(value, list):
+            array = array.reshape(())
+        if array.ndim > 1:
+            raise WrongResult(f"{function} returned a matrix as {name}, and not one mean or a list of means", hint)
+        metrics[str(name)] = array.tolist()
+    return metrics

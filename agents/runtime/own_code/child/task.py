@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     Vector = NDArray[np.float32]
     Shapes = Mapping[str, tuple[int, ...]]
 
+ONLY_ARRAYS = "fedbus averages arrays of fixed shapes, so it cannot train a model of bytes, such as XGBoost's trees"
+
 
 class WrongResult(Exception):
     """A function of the user returned something of the wrong form. The arguments are a message and a hint."""
@@ -28,9 +30,10 @@ class UserTask:
     Attributes:
         user: Name of the user or site.
         round: Number of the round, from 1. Sites evaluate the first model as round 0.
-        seed: Seed for random choices. It differs between users and rounds.
+        seed: Seed for random choices. It differs between users and rounds. A live site mixes in its secret.
         labels: The class of each example, or None for examples without a label. Empty if a site's code has ``load``.
-        learning_rate: Learning rate of the round.
+        learning_rate: Learning rate of the round. It falls in each round, unless ``training.learning_rate_decay``
+            is 1.
         shapes: The name and shape of each trainable tensor, in the order in which the parameters contain them.
         state: What the function returned as the user's state in their previous task, or None.
         control: The server's control variate with the strategy ``scaffold``, or None if it is all zeros.
@@ -81,6 +84,8 @@ def as_array(name: str, value: Any) -> NDArray[Any]:
         value = value.detach().cpu()
         value = (value.float() if str(value.dtype) == "torch.bfloat16" else value).numpy()
     array = np.asarray(value)
+    if array.dtype.kind == "S":
+        raise WrongResult(f"{name} holds bytes", ONLY_ARRAYS)
     if array.dtype.kind not in "biuf" or array.itemsize > 8:
         raise WrongResult(f"{name} is a {type(value).__name__} without real numbers", "use numbers, arrays or tensors")
     return array
@@ -97,8 +102,21 @@ def joined(arrays: Mapping[str, Any], shapes: Shapes) -> Vector:
                 f"the training function returned {found}, and the model has {name} {target.shape}",
                 "return every tensor with the name and the shape that it has in the first model",
             )
-        target[...] = array
+        with np.errstate(over="ignore"):
+            target[...] = array
+        if array.dtype.kind in "iu":
+            _check_integers(name, array, target)
     return vector
+
+
+def _check_integers(name: str, integers: NDArray[Any], floats: Vector) -> None:
+    """Refuse integers that float32 has changed. It holds all of them only up to 2**24."""
+    changed = integers[integers.astype(np.longdouble) != floats]
+    if changed.size:
+        raise WrongResult(
+            f"{name} has the integer {changed[0]}, which would become {int(np.float32(changed[0]))} as a float32",
+            f"a model holds integers up to {2**24:,}; keep dates, ids and seeds in the code, or pass them with --param",
+        )
 
 
 def first_model(arrays: Any) -> dict[str, Any]:
@@ -110,8 +128,14 @@ def first_model(arrays: Any) -> dict[str, Any]:
     arrays = {str(name): as_array(name, value) for name, value in arrays.items()}
     shapes = {name: array.shape for name, array in arrays.items()}
     vector = joined(arrays, shapes)
-    if not len(vector) or not np.isfinite(vector).all():
-        raise WrongResult("the first model is empty, or has a NaN or an infinity", "give it finite float32 values")
+    if not len(vector):
+        raise WrongResult("the first model is empty", f"give it its arrays; {ONLY_ARRAYS}")
+    for name, values in split(vector, shapes, {}).items():
+        if not np.isfinite(values).all():
+            raise WrongResult(
+                f"the first model has {values[~np.isfinite(values)][0]} in {name}",
+                "give it finite float32 values, such as -1e30 in a mask, or leave a constant tensor out of the model",
+            )
     return {"parameters": vector, "shapes": shapes, "dtypes": {name: each.dtype.name for name, each in arrays.items()}}
 
 

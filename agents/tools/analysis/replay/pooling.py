@@ -52,8 +52,12 @@ class PoolingReplay:
     def _as_released(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
         """Return the evaluation with the recorded criterion, if a released evaluator would have chosen that one.
 
-        Those evaluators overlooked a loss below zero, and an accuracy in percent.
+        Those evaluators overlooked a loss below zero, and an accuracy in percent. They also pooled no round if the base
+        model had no scores.
         """
+        if isinstance(expected, ModelEvaluated) and isinstance(recorded, EvaluationFailed):
+            lacks_base = not expected.base.measures() and recorded.reason.startswith("no scores of the base model")
+            return recorded if lacks_base else expected
         if not (isinstance(expected, ModelEvaluated) and isinstance(recorded, ModelEvaluated)):
             return expected
         has_named_means = expected.base.metrics or expected.updated.metrics

@@ -246,11 +246,13 @@ class EvaluatorReplay:
         new = evaluation_of(
             data.run, data.round, data.model, base, updated, data.details, best_by=best_by, classes=self._classes
         )
+        # Only the code could repeat the metrics of its training.
+        metrics = data.updated.metrics if self._started.config.code_digest else {}
         expected = {
             "images": new.images,
             "best_by": best_by,
             "base": _score_to_expect(new.base, data.base),
-            "updated": _score_to_expect(new.updated, data.updated),
+            "updated": _score_to_expect(new.updated.model_copy(update={"metrics": metrics}), data.updated),
             "base_halves": _halves_to_expect(new.base_halves, data.base_halves),
             "updated_halves": _halves_to_expect(new.updated_halves, data.updated_halves),
         }

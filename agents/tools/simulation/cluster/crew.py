@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.simulation.cluster.connection import Cluster
 from fedbus.agents.tools.simulation.cluster.parcels import Parcels, pickled
-from fedbus.agents.tools.simulation.learner import Learner, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.learner import Learner, RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
 from fedbus.agents.tools.simulation.partial_sums import train_and_sum
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.agents.tools.simulation.workers import JOB_BYTES, shrinking_parts
@@ -66,9 +66,9 @@ class ClusterCrew:
             self._user_s = max(1e-6, self._spent[-1].jobs / len(updates))
             yield from updates
 
-    def evaluate(self, model: Vector) -> None:
+    def evaluate(self, model: Vector, end: RoundEnd) -> None:
         """Begin to evaluate a model."""
-        self._evaluations.append(self._submit(methodcaller("scores", model)))
+        self._evaluations.append(self._submit(methodcaller("scores", model, end)))
 
     def scores(self) -> Scores:
         """Return the result of the oldest evaluation, and wait for it."""

@@ -9,6 +9,7 @@ import fedbus
 from fedbus.agents.runtime.own_code.source import read_source, with_imports
 from fedbus.agents.tools.simulation.code_learner import CodeLearner
 from fedbus.bus.errors import FedbusError
+from fedbus.events import ModelEvaluated
 from tests.simulated_code import LOADING, loading, models, softmax
 
 
@@ -22,6 +23,45 @@ def test_code_that_loads_its_data_gives_the_models_of_sites_and_replays(tmp_path
     assert not run.replay().differences
 
 
+STATEFUL = """
+import numpy as np
+def initial(): return {"w": np.zeros(1)}
+def load(path): return range(100 if path.stem == "bern" else 300), range(20)
+def train(p, t):
+    size = len(t.examples)
+    return p, np.float32([t.round]), {"loss": size, "epsilon": t.round, "curve": [size, 0], "seen": 1}
+def evaluate(p, t):
+    return {"accuracy": t.state[0] / 10, "seen": [t.round, t.seed % 64, t.learning_rate], "epsilon": 0}
+"""
+"""Its model never changes, and its evaluation fails without a state."""
+
+
+def test_evaluations_get_state_and_round_and_pool_the_metrics_of_the_training_as_at_sites(tmp_path, monkeypatch):
+    (tmp_path / "data").mkdir()
+    sites = {name: tmp_path / "data" / name for name in ("bern", "lyon")}
+    for path in sites.values():
+        path.touch()
+    (code := tmp_path / "stateful.py").write_text(STATEFUL)
+    runs = [fedbus.simulate(code=code, rounds=2, updates=True, sites=sites, skip_alone=True)]
+    runs += [fedbus.simulate(code=code, rounds=2, updates=True, data=tmp_path / "data", workers=1)]
+    monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
+    monkeypatch.setattr(CodeLearner, "start_s", -10.0)
+    runs += [fedbus.simulate(code=code, rounds=2, updates=True, data=tmp_path / "data", workers=2)]
+
+    at_sites, *simulated = ([it.data for it in run.events() if isinstance(it.data, ModelEvaluated)] for run in runs)
+    assert [(it.round, it.base.accuracy) for it in at_sites] == [(1, None), (2, None)]
+    last = at_sites[-1].updated
+    assert last.accuracy == pytest.approx(0.2)
+    expected = {"seen/0": 2, "train_loss": 250, "curve/0": 250, "curve/1": 0, "train_epsilon": 2, "epsilon": 0}
+    assert last.metrics.items() >= expected.items()
+    for evaluations in simulated:
+        assert [it.updated for it in evaluations] == [it.updated for it in at_sites]
+    for run in runs[:2]:
+        assert run.replay().differences == []
+        assert "accuracy 20.0%" in repr(run.report())
+        assert run.table("rounds")["metrics.train_loss"].iloc[-1] == 250
+
+
 def test_own_model_learns_and_workers_change_no_bit(tmp_path, monkeypatch):
     settings = softmax(tmp_path)
     alone = fedbus.simulate(**settings, workers=1, updates=True)
@@ -33,8 +73,10 @@ def test_own_model_learns_and_workers_change_no_bit(tmp_path, monkeypatch):
 
 
 def test_a_file_with_only_train_equals_the_same_function(tmp_path):
-    (file := tmp_path / "shrink.py").write_text("train = lambda parameters, task: parameters * task.params['by']")
-    run = fedbus.simulate(code=file, params={"by": 0.5}, users=3, rounds=1)
+    (file := tmp_path / "shrink.py").write_text("train = lambda p, task: (p * task.params['by'], None, {'steps': 4})")
+    run = fedbus.simulate(code=file, params={"by": 0.5}, users=3, rounds=1, updates=True)
+    assert run.report().final.metrics == {"steps": 4}
+    assert run.replay().differences == []
     function = fedbus.simulate(train=lambda parameters, task: parameters * 0.5, users=3, rounds=1)
     assert models(run) == models(function)
     assert run.table("rounds")["accuracy"].tolist() == function.table("rounds")["accuracy"].tolist()
@@ -82,8 +124,8 @@ def test_cross_validation_scores_the_users_who_did_not_train(tmp_path):
         (("def evaluate", "def other"), {}, "needs its function evaluate"),
         (("def initial", "def other"), {}, "no function initial"),
         (('"loss"', '"error"'), {}, "evaluate returned {'error': "),
-        (('{"loss"', '{"accuracy": 80, "loss"'), {}, "from 0 to 1"),
         (None, {"params": {"layers": [8, 4]}}, "write a list as a text"),
+        (None, {"params": {f"p{number}": 1 for number in range(65)}}, "at most 64 values for its code, and not 65"),
         (("np.loadtxt", "np.loadtext"), {}, "bern: loading.py: load failed"),
         (None, {"data": None}, "a file or folder for each"),
         (None, {"users": 9}, "reads the data, so"),

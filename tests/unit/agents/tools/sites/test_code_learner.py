@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import os
+import re
 import subprocess
 import sys
 import threading
@@ -141,7 +142,8 @@ def test_the_code_and_its_workers_die_with_a_killed_site(study):
         ("def train(p, t): return {'w': [[1, 2]]}", "wrong_shape", "returned no n"),
         ("def train(p, t): return p, 50", "wrong_shape", "state"),
         ("def evaluate(p, t): return 0.5", "wrong_shape", "not a dict"),
-        ("def evaluate(p, t): return {'loss': p}", "wrong_shape", "not one mean"),
+        ("def evaluate(p, t): return {'loss': np.eye(2)}", "wrong_shape", "not one mean"),
+        ("def train(p, t): return p, {'loss': 1}", "wrong_shape", "metrics come third"),
         ("def evaluate(p, t): return {'loss': 'low'}", "wrong_shape", "without real numbers"),
         ("def evaluate(p, t): return {'=1': 1}", "wrong_shape", "invalid name"),
         ("def load(path): return range(9)", "wrong_shape", "two things"),
@@ -167,6 +169,14 @@ def test_an_undefined_mean_is_left_out(study):
         (part,) = learner.evaluate(base, task()).parts
         assert learner.evaluate(base * np.inf, task()) == "not_finite"
     assert (part.examples, part.means) == (20, {"loss": 20})
+
+
+def test_a_metric_that_does_not_fit_is_named_and_stops_no_training(study, caplog):
+    setup = study("def train(p, t): return p, None, {'steps': list(range(33)), '=1': 1, 'acc': 0.5, 'two': [3, 4]}")
+    with opened(setup) as (learner, base):
+        metrics = learner.train(base, task()).metrics
+    assert (metrics.examples, metrics.means) == (50, {"train_acc": 0.5, "two/0": 3, "two/1": 4})
+    assert re.findall(r"leave out '?([=\w]+)", caplog.text) == ["=1", "steps"]
 
 
 def test_load_gets_the_held_out_file_and_a_pair_of_arrays_counts_its_rows(study, tmp_path):
@@ -254,6 +264,26 @@ def test_a_state_dict_crosses_both_ways_and_torch_is_seeded_also_on_a_late_impor
     torch.save(torch.nn.Linear(1, 1), tmp_path / "whole.pt")
     with pytest.raises(OwnCodeError, match="not a state_dict"):
         run_of(setup, tmp_path / "whole.pt")
+
+
+@pytest.mark.large
+def test_torch_gets_more_than_32_secret_bits_and_saves_no_shared_file_alone(study, tmp_path):
+    setup = study(
+        "def train(p, t):",
+        "    import torch",
+        "    torch.save(1, os.path.dirname(__file__) + '/momentum.pt')",
+        "    guessed = torch.Generator().manual_seed(torch.initial_seed())",
+        "    return p + np.float32([torch.rand(()), torch.rand((), generator=guessed), torch.randn(9999).std()])",
+        secret=b"made up",
+    )
+    with opened(setup) as (learner, base):
+        first, again = (learner.train(base, task()).delta.tolist() for _ in range(2))
+        with pytest.raises(SiteProblemError, match=r"writes \S+momentum.pt"):
+            learner.train(base, replace(task(), is_alone=True))
+    drawn, guessed, deviation = first
+    assert first == again
+    assert drawn != guessed
+    assert deviation == pytest.approx(1, abs=0.05)
 
 
 def test_the_step_counter_of_a_batch_norm_is_no_part_of_an_update(study):

@@ -11,6 +11,7 @@ import pytest
 import fedbus
 from benchmarks.peers.environments import PEERS
 from fedbus.agents.runtime.own_code.model import code_digest
+from fedbus.agents.tools.cli.site_join import read_node_config
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from tests.own_code import opened, python_from_pypi, python_with, task
 from tests.simulated_code import models
@@ -34,6 +35,7 @@ from flwr.clientapp import ClientApp
 def moved(arrays, config, context):
     node, run = dict(context.node_config), context.run_config
     assert os.path.isdir(node.pop("data-path")) and os.environ["FLWR_TELEMETRY_ENABLED"] == "0"
+    assert node.pop("dataset-path") == context.node_config["data-path"]
     assert node == {"site": "oslo", "partition-id": 1, "num-partitions": 2}
     assert [array.dtype.name for array in arrays] == ["float64", "int64"]
     seen = context.state.setdefault("seen", ConfigRecord({"tasks": 0}))
@@ -46,7 +48,8 @@ app = ClientApp()
 @app.train()
 def train(message, context):
     arrays = moved(message.content["arrays"].to_numpy_ndarrays(), message.content["config"], context)
-    return Message(RecordDict({"a": ArrayRecord(arrays), "m": MetricRecord({"num-examples": 80})}), reply_to=message)
+    metrics = MetricRecord({"num-examples": 80, "loss": 3})
+    return Message(RecordDict({"a": ArrayRecord(arrays), "m": metrics}), reply_to=message)
 
 @app.evaluate()
 def evaluate(message, context):
@@ -61,7 +64,7 @@ class Ward(NumPyClient):
         self.given = context
 
     def fit(self, parameters, config):
-        return moved(parameters, config, self.given), 80, {}
+        return moved(parameters, config, self.given), 80, {"loss": 3, "note": "text"}
 
     def evaluate(self, parameters, config):
         return 2.0, 25, {"accuracy": 0.75, "dice": 0.5, "note": "text"}
@@ -83,14 +86,40 @@ def app_in(folder: Path, client: str) -> str:
 
 @pytest.mark.large
 def test_both_kinds_of_apps_train_evaluate_and_keep_their_state(python, tmp_path):
-    for folder, client in (tmp_path / "messages", MESSAGES), (tmp_path / "numpy", NUMPY):
+    for name, client, lists in ("messages", MESSAGES, {"curve/0": 1, "curve/1": 2}), ("numpy", NUMPY, {}):
+        folder = tmp_path / name
         setup = SiteSetup(folder, code=app_in(folder, client), python=python)
         with opened(setup, initial=folder / "first.npz", params={"lr": 0.5, "scale": 3}) as (learner, base):
             first = learner.train(base, task())
             assert (first.delta.tolist(), first.examples) == ([1.5, 1.5, 1], 80)
+            assert first.metrics.means == {"train_loss": 3}
             assert [learner.train(base, task(state=state)).delta[2] for state in (first.state, None)] == [2, 1]
             (part,) = learner.evaluate(base, task()).parts
-            assert (part.examples, part.means) == (25, {"loss": 2, "accuracy": 0.75, "dice": 0.5})
+            assert (part.examples, part.means) == (25, {"loss": 2, "accuracy": 0.75, "dice": 0.5, **lists})
+
+
+@pytest.mark.large
+def test_a_site_sets_the_node_config_and_learns_that_the_app_counts_batches(python, tmp_path, caplog):
+    client = """
+import sys, types
+class DataLoader:
+    dataset = range(600)
+    def __len__(self): return 19
+# The environment has no torch, and fedbus needs only these two members of its DataLoader.
+sys.modules["torch.utils.data"] = types.SimpleNamespace(DataLoader=DataLoader)
+app = ClientApp()
+
+@app.train()
+def train(message, context):
+    assert context.node_config["dataset-path"] == "a b" and "partition-id" not in context.node_config
+    metrics = MetricRecord({"num-examples": len(DataLoader()), "ward": context.node_config["ward"]})
+    return Message(RecordDict({"a": message.content["arrays"], "m": metrics}), reply_to=message)
+"""
+    node_config = read_node_config(['dataset-path="a b" ward=7', "partition-id="])
+    setup = SiteSetup(tmp_path, code=app_in(tmp_path, client), python=python, node_config=node_config)
+    with opened(setup, initial=tmp_path / "first.npz") as (learner, base):
+        assert learner.train(base, task()).metrics.means == {"ward": 7}
+    assert "num-examples is 19, the number of batches of a DataLoader with 600 rows" in caplog.text
 
 
 @pytest.mark.full

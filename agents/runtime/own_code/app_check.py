@@ -1,0 +1,52 @@
+"""Refuse a Flower app that fedbus cannot run, from its sources, before any site or user is asked."""
+
+from __future__ import annotations
+
+import ast
+
+from fedbus.agents.runtime.own_code.child.app_limits import NO_TRAINING, SECURE_AGGREGATION, SECURE_MODS
+from fedbus.agents.runtime.own_code.child.task import ONLY_ARRAYS
+from fedbus.agents.runtime.own_code.server_app import last_name, reached_from, read_server
+from fedbus.agents.runtime.own_code.source import OwnCodeError, Source
+
+_TREE_LIBRARIES = {"xgboost", "catboost", "lightgbm"}
+_HANDLERS = ("train", "evaluate", "query")
+
+
+def check_app(source: Source) -> None:
+    """Raise OwnCodeError if the code is a Flower app that works only with its ServerApp."""
+    if not source.app:
+        return
+    if refusal := _refusal(source):
+        message, hint = refusal
+        raise OwnCodeError(f"{source.name}: {message}", hint=hint)
+
+
+def _refusal(source: Source) -> tuple[str, str] | None:
+    nodes = reached_from(source, source.app)
+    mods = [node.value for node in nodes if isinstance(node, ast.keyword) and node.arg == "mods"]
+    if any(last_name(mod) in SECURE_MODS for listed in mods if isinstance(listed, ast.List) for mod in listed.elts):
+        return SECURE_AGGREGATION
+    decorators = [each for node in nodes if isinstance(node, ast.FunctionDef) for each in node.decorator_list]
+    handlers = [each for each in decorators if isinstance(each, ast.Call) and last_name(each.func) in _HANDLERS]
+    if handlers and not any(map(_is_plain_training, handlers)):
+        return NO_TRAINING
+    joins_trees = any(name.startswith("FedXgb") for name in read_server(source, {}).strategies)
+    if joins_trees or _sends_trees(nodes):
+        return "the app sends its model as bytes", f"{ONLY_ARRAYS}; run this app with Flower"
+    return None
+
+
+def _sends_trees(nodes: list[ast.AST]) -> bool:
+    """Return whether the client uses a library of boosted trees, and makes an array of bytes or none at all."""
+    modules = {node.module for node in nodes if isinstance(node, ast.ImportFrom)}
+    modules |= {node.name for node in nodes if isinstance(node, ast.alias)}
+    names = set(map(last_name, nodes))
+    has_arrays = "frombuffer" not in names and names & {"ArrayRecord", "NumPyClient"}
+    return bool(modules & _TREE_LIBRARIES) and not has_arrays
+
+
+def _is_plain_training(decorator: ast.Call) -> bool:
+    actions = [*decorator.args, *(keyword.value for keyword in decorator.keywords if keyword.arg == "action")]
+    is_named = any(isinstance(action, ast.Constant) and action.value != "default" for action in actions)
+    return last_name(decorator.func) == "train" and not is_named

@@ -1,0 +1,90 @@
+"""Keep the training of a site's model alone from changing the files of its real training.
+
+The code gets a working folder of its own. An audit hook (PEP 578) stops it before it writes anywhere else, for instance
+beside its data. This prevents mistakes, and is no sandbox: it sees neither other programs nor most compiled libraries.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import sys
+import tempfile
+from collections.abc import Callable
+from typing import Any
+
+_WRITES = os.O_WRONLY | os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_TRUNC
+_CHANGED_ARGUMENTS = {
+    "os.link": (1,),
+    "os.remove": (0,),
+    "os.rename": (0, 1),
+    "os.symlink": (1,),
+    "os.truncate": (0,),
+    "shutil.rmtree": (0,),
+    "sqlite3.connect": (0,),
+}
+"""The positions of the changed paths among the arguments of each audit event."""
+NATIVE_WRITERS = {"torch": ("save", "f"), "safetensors": ("serialize_file", "filename")}
+"""By module, a function that writes without an audit event, and the name of its second argument, the path."""
+_CACHE_VARIABLES = ("XDG_CACHE_HOME", "HF_HOME", "HF_HUB_CACHE", "HF_DATASETS_CACHE", "TORCH_HOME")
+"""Libraries write locks and downloads into these folders, even if the code only reads a model."""
+
+
+class SharedFile(BaseException):
+    """The code was about to change a file outside of its folder. ``except Exception`` does not catch this."""
+
+
+class Confinement:
+    """Confines this process to a folder for the rest of its life.
+
+    Attributes:
+        refused: the first path that the code tried to change outside of it.
+    """
+
+    def __init__(self, folder: str) -> None:
+        self.refused = ""
+        caches = [os.environ[name] for name in _CACHE_VARIABLES if os.environ.get(name)]
+        allowed = [folder, "/dev", "/proc", os.path.expanduser("~/.cache"), *caches]
+        self._allowed = {os.path.realpath(path) for path in allowed}
+        sys.path[:] = map(os.path.abspath, sys.path)
+        sys.dont_write_bytecode = True
+        # The first call writes a file to test the folder.
+        tempfile.gettempdir()
+        os.chdir(folder)
+        os.environ["PWD"] = folder
+        sys.addaudithook(self._audit)
+
+    def guard(self, module: Any) -> None:
+        """Check the paths that the module's function in ``NATIVE_WRITERS`` gets."""
+        name, argument = NATIVE_WRITERS[module.__name__]
+        write: Callable[..., Any] = getattr(module, name)
+
+        @functools.wraps(write)
+        def checked(*arguments: Any, **named: Any) -> Any:
+            self._check(arguments[1] if len(arguments) > 1 else named.get(argument))
+            return write(*arguments, **named)
+
+        setattr(module, name, checked)
+
+    def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event == "open":
+            path, _, flags = arguments
+            # The module tempfile opens a folder to create a file in it.
+            if flags & _WRITES and not os.path.isdir(path):
+                self._check(path)
+        elif event in ("tempfile.mkstemp", "tempfile.mkdtemp"):
+            # The real training cannot know a random name.
+            self._allowed.add(os.path.realpath(os.fsdecode(arguments[0])))
+        else:
+            for position in _CHANGED_ARGUMENTS.get(event, ()):
+                self._check(arguments[position])
+
+    def _check(self, path: Any) -> None:
+        if not isinstance(path, (str, bytes, os.PathLike)):
+            return
+        real = inner = os.path.realpath(os.fsdecode(path))
+        while inner not in self._allowed:
+            if inner == os.path.dirname(inner):
+                self.refused = self.refused or real
+                raise SharedFile(real)
+            inner = os.path.dirname(inner)

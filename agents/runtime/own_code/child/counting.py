@@ -1,0 +1,146 @@
+"""Count the examples in what ``load`` returns. The counts weigh a site, so a form that is ambiguous is refused.
+
+The length of ``(x, y)``, of a dict of columns or of a DataLoader is not its number of examples. A list can hold either
+examples or columns. The other part helps to tell: both have the same columns, but rarely equally many examples.
+"""
+
+from __future__ import annotations
+
+import numbers
+from collections.abc import Sized
+from typing import Any
+
+from .task import WrongResult
+
+MAX_COLUMNS = 8
+"""A longer list or tuple holds examples, and no columns."""
+_STATE_THEM = "state both numbers, as in: return training, held_out, (1000, 200)"
+_TEXTS = (str, bytes)
+
+
+class _Ambiguous(Exception):
+    """A part does not show its number of examples. The argument describes the part."""
+
+
+def counted(result: Any) -> tuple[list[Any], list[int]]:
+    """Return the training part and the held-out part of a result of ``load``, and their numbers of examples."""
+    if not isinstance(result, (tuple, list)) or len(result) not in (2, 3):
+        raise WrongResult(
+            f"load returned a {type(result).__name__} that is not two things with a length",
+            "return the training examples and the held-out ones, such as two tables or lists",
+        )
+    training, held_out = result[:2]
+    if len(result) == 3:
+        return [training, held_out], _stated(result[2])
+    try:
+        return [training, held_out], [_count(training, held_out), _count(held_out, training)]
+    except _Ambiguous as error:
+        raise WrongResult(f"load returned {error}, so the number of examples is unclear", _STATE_THEM) from None
+
+
+def _stated(counts: Any) -> list[int]:
+    is_pair = isinstance(counts, (tuple, list)) and len(counts) == 2
+    if not is_pair or not all(isinstance(count, numbers.Integral) and int(count) >= 0 for count in counts):
+        raise WrongResult("the third result of load is not a pair of whole numbers from 0", _STATE_THEM)
+    return [int(count) for count in counts]
+
+
+def _count(part: Any, other: Any) -> int:
+    """Return the number of examples in a part. ``other`` is what stands at its place in the other part, or None."""
+    if not _is_collection(part):
+        raise _Ambiguous(f"a {type(part).__name__} in place of examples")
+    if getattr(part, "shape", None):
+        return _length(part)
+    if hasattr(part, "batch_sampler"):
+        return _count_in_loader(part)
+    if hasattr(part, "keys"):
+        return _count_in_mapping(part, other)
+    if isinstance(part, (tuple, list)):
+        return _count_in_sequence(part, other)
+    if getattr(part, "batch_size", None) or hasattr(part, "_batch_size"):
+        raise _Ambiguous(f"a {type(part).__name__} of batches")
+    return len(part)
+
+
+def _is_collection(value: Any) -> bool:
+    """Return whether a value can hold examples. An array without dimensions is a single number."""
+    return isinstance(value, Sized) and not isinstance(value, _TEXTS) and getattr(value, "shape", None) != ()
+
+
+def _count_in_loader(loader: Any) -> int:
+    """Return the number of examples that a DataLoader of torch yields."""
+    sampler = getattr(loader.batch_sampler, "sampler", loader.sampler)
+    for source in (sampler, loader.dataset):
+        if isinstance(source, Sized):
+            return len(source)
+    raise _Ambiguous("a DataLoader without a length")
+
+
+def _count_in_mapping(part: Any, other: Any) -> int:
+    names = list(part.keys())
+    if not names:
+        return 0
+    other_names = list(other.keys()) if hasattr(other, "keys") else []
+    if other_names and not set(names) & set(other_names):
+        raise _Ambiguous("two dicts with different keys, which can name columns or examples")
+    if not other_names and len(names) > MAX_COLUMNS:
+        raise _Ambiguous(f"a dict with {len(names):,} keys, which can name columns or examples")
+    # A single value, such as the name of the site, is no column.
+    columns = [name for name in names if _is_collection(part[name])]
+    return _common_count([_count(part[name], other[name] if name in other_names else None) for name in columns])
+
+
+def _count_in_sequence(part: Any, other: Any) -> int:
+    first_items = part[:MAX_COLUMNS]
+    if not any(map(_is_collection, first_items)):
+        return len(part)
+    if all(map(_is_record, first_items)):
+        return _count_of_items(part)
+    other_length = len(other) if isinstance(other, (tuple, list)) else 0
+    if max(len(part), other_length) > MAX_COLUMNS:
+        if len(part) == other_length:
+            _check_widths(part, other)
+        return _count_of_items(part)
+    if other_length not in (0, len(part)):
+        raise _Ambiguous(f"lists of {len(part)} and {other_length} collections, which can be columns or examples")
+    columns = [index for index, item in enumerate(part) if _is_collection(item)]
+    return _common_count([_count(part[index], other[index] if other_length else None) for index in columns])
+
+
+def _check_widths(part: Any, other: Any) -> None:
+    """Refuse two equally long lists that look like columns: the items have one length in each, but not the same."""
+    ours, theirs = ({_length(item) for item in items if _is_collection(item)} for items in (part, other))
+    if len(ours) == len(theirs) == 1 and ours != theirs:
+        raise _Ambiguous(f"two lists of {len(part):,} collections, which can be columns or examples")
+
+
+def _length(collection: Any) -> int:
+    # A sparse matrix refuses `len`.
+    return int(collection.shape[0]) if getattr(collection, "shape", None) else len(collection)
+
+
+def _is_record(item: Any) -> bool:
+    """Return whether an item is one example, such as ``(pixels, label)`` or ``{"text": "…", "label": 1}``."""
+    if isinstance(item, dict):
+        values = list(item.values())
+        has_label = any(isinstance(value, numbers.Number) for value in values)
+        return has_label or not any(map(_is_collection, values))
+    if isinstance(item, (tuple, list)) and len(item) <= MAX_COLUMNS:
+        return len({_is_collection(value) for value in item}) == 2
+    return False
+
+
+def _count_of_items(items: Any) -> int:
+    """Return the length of a list of examples, unless its items look like batches: rows with a label for each."""
+    first = items[0]
+    if isinstance(first, (tuple, list)) and len(first) == 2:
+        inputs, labels = (tuple(getattr(value, "shape", ())) for value in first)
+        if len(inputs) > 1 and labels == inputs[:1]:
+            raise _Ambiguous(f"a list of {len(items):,} pairs, which can be batches or examples")
+    return len(items)
+
+
+def _common_count(counts: list[int]) -> int:
+    if len(set(counts)) != 1:
+        raise _Ambiguous(f"columns of the lengths {counts[:MAX_COLUMNS]}")
+    return counts[0]

@@ -1,0 +1,148 @@
+"""Name the settings that own code may ignore, and where a run differs from the one that Flower would make of an app."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from fedbus.agents.core.learning.limits import value_bound
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.own_code.server_app import COMPUTED, ServerPlan, read_server
+from fedbus.agents.runtime.own_code.source import Source
+
+_COUNTERPARTS = {
+    "FedAvg": "fedavg",
+    "FedProx": "fedavg",
+    "FedAvgM": "fedavgm",
+    "FedAdam": "fedadam",
+    "FedAdagrad": "fedadagrad",
+    "FedYogi": "fedyogi",
+    "FedMedian": "median",
+    "FedTrimmedAvg": "trimmed-mean",
+    "Krum": "krum",
+    "MultiKrum": "multi-krum",
+    "Bulyan": "bulyan",
+}
+"""The strategy of fedbus for each of Flower. With FedProx, only the client differs from FedAvg."""
+_TRAINING_FRACTIONS = ("fraction_train", "fraction_fit")
+_WITHOUT_EFFECT = re.compile(r"min_\w+_(nodes|clients)|initial_\w+|grid|strategy|(round_)?timeout|accept_failures")
+"""Arguments that leave the model of a run with all its clients as it is, or whose place ``--initial`` takes."""
+_ROUND_KEY = "server-round"
+
+
+def code_notices(config: RunConfig, source: Source) -> list[str]:
+    """Return the sentences that the start of a run with this code prints."""
+    text = b"\n".join(source.files.values()).decode(errors="replace")
+    if not source.app:
+        unread = [name for name in config.params if not re.search(rf"""["'.]{re.escape(name)}\b""", text)]
+        return [f"{source.name} never names the param {name}, so it may have no effect." for name in unread]
+    plan = read_server(source, config.params)
+    if "proximal_mu" in plan.arguments and plan.configs.get("train") is not COMPUTED:
+        # FedProx adds its argument to the config, under a key that depends on the API.
+        key = "proximal-mu" if "proximal-mu" in text else "proximal_mu"
+        plan.configs["train"] = {key: plan.arguments.pop("proximal_mu"), **plan.configs.get("train", {})}
+    return [
+        *(_server_notices(config, source, plan) if source.server_app else ()),
+        *_param_notices(config, source, plan, text),
+        *_client_notices(config, text),
+    ]
+
+
+def _server_notices(config: RunConfig, source: Source, plan: ServerPlan) -> Iterator[str]:
+    yield f"The ServerApp {source.server_app} does not run. fedbus calls only the ClientApp."
+    rounds = number_of(config.rounds, "rounds")
+    if not isinstance(plan.rounds, int):
+        yield f"The run has {rounds}, and the sources do not show how many the ServerApp has."
+    elif plan.rounds != config.rounds:
+        yield f"The run has {rounds}, and the ServerApp has {plan.rounds}: set `rounds={plan.rounds}`."
+    yield from _strategy_notices(config, plan)
+    yield from _argument_notices(config, plan)
+    for function, sent in plan.configs.items():
+        yield from _config_notices(config.params, function, sent)
+
+
+def _strategy_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
+    uses = f"The run uses {config.strategy}"
+    if not plan.strategies:
+        yield f"{uses}, and the ServerApp has none of Flower's strategies, so it may combine the updates differently."
+    for name in dict.fromkeys(plan.strategies):
+        counterpart = _COUNTERPARTS.get(name)
+        if name in plan.own_strategies:
+            yield f"{uses}, and the ServerApp has its own strategy {name}; see docs/strategies.md to write one."
+        elif counterpart is None:
+            yield f"{uses}, and leaves out the ServerApp's {name}."
+        elif counterpart != config.strategy:
+            yield f"{uses}, and the ServerApp uses {name}: the closest is `strategy={counterpart}`."
+        elif counterpart != "fedavg":
+            yield f"{uses}, whose settings and defaults are not those of Flower's {name}; see docs/strategies.md."
+
+
+def _argument_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
+    arguments = {name: value for name, value in plan.arguments.items() if not _WITHOUT_EFFECT.fullmatch(name)}
+    fractions = [arguments.pop(name) for name in _TRAINING_FRACTIONS if name in arguments]
+    fraction = fractions[0] if fractions else 1.0
+    trains = f"The run trains {config.selected_users:,} of {config.users:,} in each round"
+    if not isinstance(fraction, int | float):
+        yield f"{trains}, and the ServerApp computes its fraction."
+    elif plan.strategies and not fraction == 1 == config.selected_users / config.users:
+        yield f"{trains}, and the ServerApp draws its own sample with the fraction {fraction:g}."
+    if arguments.get("fraction_evaluate") == 1:
+        del arguments["fraction_evaluate"]
+    if arguments:
+        listed = ", ".join(_setting(name, value) for name, value in arguments.items())
+        yield f"The run evaluates at every client, pools metrics by their mean, and ignores the ServerApp's {listed}."
+
+
+def _config_notices(params: Mapping[str, Any], function: str, sent: Any) -> Iterator[str]:
+    sends = f"the run sends only {_ROUND_KEY} and its `params`, which are the same in each round"
+    if sent is COMPUTED:
+        yield f"The ServerApp computes a config for {function}, and {sends}."
+        return
+    differing = {key: value for key, value in sent.items() if key != _ROUND_KEY and params.get(key, None) != value}
+    if computed := [str(key) for key, value in differing.items() if not _is_plain(value)]:
+        yield f"The ServerApp computes {', '.join(computed)} for the config of {function}, and {sends}."
+    for key, value in differing.items():
+        if _is_plain(value):
+            ours = f"has {key}={params[key]}" if key in params else "lacks it"
+            yield f"The ServerApp sends {key}={value} to {function}, and the run {ours}: pass --param {key}={value}."
+
+
+def _param_notices(config: RunConfig, source: Source, plan: ServerPlan, text: str) -> Iterator[str]:
+    sent = [str(key) for each in plan.configs.values() if isinstance(each, dict) for key in each]
+    known = [*source.config, *sent]
+    for name in config.params:
+        if name in known:
+            continue
+        is_quoted = re.search(rf"""["']{re.escape(name)}["']""", text)
+        respelled = [key for key in known if key.replace("_", "-") == name.replace("_", "-")]
+        if respelled or not is_quoted:
+            close = respelled or difflib.get_close_matches(name, known, n=1)
+            advice = f" Did you mean {close[0]}?" if close else ""
+            yield f"The config of {source.name} has no key {name}, so that param may have no effect.{advice}"
+
+
+def _client_notices(config: RunConfig, text: str) -> Iterator[str]:
+    if config.equal_weights or config.protection:
+        yield "The run gives all updates the same weight, and Flower weighs them by num-examples."
+    if re.search(r"\b(context|ctx)\.state\b", text):
+        yield "context.state keeps what train changes. Unlike Flower, fedbus drops what evaluate changes."
+    if re.search(r"""["']partition-id["']\s+(not\s+)?in\b""", text):
+        yield (
+            "The app tests for partition-id, which fedbus always sets. If it then reads simulated data, each site "
+            "needs --node-config partition-id= to remove the key."
+        )
+    if "BatchNorm" in text:
+        bound = value_bound(config.selected_users, MAX_WEIGHT)
+        yield f"Unlike Flower, a round may change a value, such as a running variance, by at most {bound:.0f}."
+
+
+def _is_plain(value: Any) -> bool:
+    return isinstance(value, bool | int | float | str)
+
+
+def _setting(name: str, value: Any) -> str:
+    return f"{name}={value}" if _is_plain(value) else name
