@@ -16,6 +16,12 @@ export interface Products {
   readonly floats: (typeof FLOAT_PRODUCTS)[number];
 }
 
+/** The variants from which `Products` may be chosen. */
+export interface Variants {
+  readonly integers: readonly Products['integers'][];
+  readonly floats: readonly Products['floats'][];
+}
+
 type Integers = (rows: number, tiles: number, blocks: number, panel: number, out: number, stride: number) => void;
 type Floats = (
   rows: number,
@@ -66,14 +72,17 @@ export class ProductTimer {
   readonly #rates = new Map<string, number>();
   #trials = 0;
 
-  constructor(private readonly kernels: Kernels) {}
+  constructor(
+    private readonly kernels: Kernels,
+    private readonly variants: Variants,
+  ) {}
 
   /** Return the fastest variants so far. The first calls take 12 milliseconds to measure them again. */
   fastest(): Products {
     this.#trials += 1;
     return {
-      integers: this.#fastestOf(INTEGER_PRODUCTS, (name) => this.kernels[name](0, 8, 2, 0, 12_288, 64)),
-      floats: this.#fastestOf(FLOAT_PRODUCTS, (name) => this.kernels[name](0, 256, 8, 64, 0, 12_288, 64)),
+      integers: this.#fastestOf(this.variants.integers, (name) => this.kernels[name](0, 8, 2, 0, 12_288, 64)),
+      floats: this.#fastestOf(this.variants.floats, (name) => this.kernels[name](0, 256, 8, 64, 0, 12_288, 64)),
     };
   }
 

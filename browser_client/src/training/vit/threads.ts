@@ -8,6 +8,7 @@ import { EngineError } from '../engine';
 import type { Prefix } from '../step_engine';
 import { Encoder, type Pass, type Stage } from './encoder';
 import { loadKernels, newMemory, ProductTimer } from './kernels';
+import { correctVariants } from './known_products';
 import { type Layout, planMemory } from './layout';
 
 /** The name of the further threads. They run the script of the worker that opens the model. */
@@ -76,7 +77,7 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
   const memory = newMemory(layout.bytes);
   new Uint8Array(memory.buffer).set(contents, layout.weights.at);
   const [kernels, counters] = [await loadKernels(memory), new Int32Array(memory.buffer, layout.counters, 2)];
-  const timer = new ProductTimer(kernels);
+  const timer = new ProductTimer(kernels, correctVariants(kernels, memory));
   // A thread joins when it has loaded. If it never does, the others do its work.
   const ready: Worker[] = [];
   const workers = Array.from({ length: threads - 1 }, (_, at) => {
