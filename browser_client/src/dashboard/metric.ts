@@ -4,7 +4,17 @@
  */
 import { scoredRounds } from '../runs/best';
 import { traitsOf } from '../runs/contents';
-import { classOf, criteriaIn, isNamed, keyOf, MEASURE_KEYS, measureOf, needsClasses, valueIn } from '../runs/criterion';
+import {
+  classOf,
+  criteriaIn,
+  isMoreBetter,
+  isNamed,
+  keyOf,
+  MEASURE_KEYS,
+  measureOf,
+  needsClasses,
+  valueIn,
+} from '../runs/criterion';
 import { displayName } from '../runs/details';
 import type { RunView } from '../runs/run_view';
 import { DEFAULT_KIND } from '../schemas/generated/constants';
@@ -47,7 +57,10 @@ export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 
 
 /** Return the metric of a criterion, with a name such as "mean F1" or "recall of fraud". */
 export function metricBy(criterion: string, kind: string): Metric {
-  if (isNamed(criterion)) return { ...formatted(MEASURES.loss), name: classOf(criterion), isLessBetter: null };
+  if (isNamed(criterion)) {
+    const isMore = isMoreBetter(criterion);
+    return { ...formatted(MEASURES.loss), name: classOf(criterion), isLessBetter: isMore === null ? null : !isMore };
+  }
   if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
   const [metric, name] = [formatted(MEASURES[keyOf(criterion)]), classOf(criterion)];
   if (measureOf(criterion) === null) return metric;
@@ -75,7 +88,7 @@ export function reportedCriteria(view: RunView): readonly [string, ...string[]] 
     scoredRounds(view).at(-1)?.score ??
     [...view.real_users.values()].flatMap(({ evaluations }) => [...evaluations.values()]).find((it) => it.score)?.score;
   const [main = view.has.classes || view.has.quantity ? DEFAULT_CRITERION : 'loss', ...others] = score
-    ? criteriaIn(score)
+    ? criteriaIn(score, view.best_by)
     : [];
   return [main, ...others];
 }

@@ -44,6 +44,28 @@ export function meansOf(classes: readonly Measures[]): Measures {
   ) as Measures;
 }
 
+/** A model that always answers with the most frequent class. */
+export interface Guess {
+  readonly name: string;
+  /** Its value of each criterion that has one for all such models. */
+  readonly values: ReadonlyMap<string, number>;
+}
+
+/** Return the guess for these classes, or null if fewer than two have examples. */
+export function guessOf(classes: readonly MeasuredClass[]): Guess | null {
+  if (classes.length < 2) return null;
+  const largest = classes.reduce((most, each) => (each.examples > most.examples ? each : most));
+  const share = largest.examples / sum(classes.map(({ examples }) => examples));
+  const values = {
+    accuracy: share,
+    auc: 0.5,
+    recall: 1 / classes.length,
+    precision: share / classes.length,
+    f1: (2 * share) / (1 + share) / classes.length,
+  };
+  return { name: largest.name, values: new Map(Object.entries(values)) };
+}
+
 /** Return the rare classes, the rarest first. */
 export function rareClasses(classes: readonly MeasuredClass[]): MeasuredClass[] {
   const total = sum(classes.map(({ examples }) => examples));

@@ -25,26 +25,52 @@ export const measureOf = (criterion: string): ClassMeasure | null =>
 /** Return the name of the class, or an empty text if all classes count. */
 export const classOf = (criterion: string): string => criterion.split(':').slice(1).join(':');
 
-/** Begins the criterion of a mean that the users' own code has named. Only displays use such a criterion. */
+/** Begins the criterion of a mean of own code whose better direction is unknown. Only displays use it. */
 const NAMED = 'metrics:';
-export const isNamed = (criterion: string): boolean => criterion.startsWith(NAMED);
+/** Return true if the criterion names a mean that the users' own code returns, such as `min:rmse`. */
+export const isNamed = (criterion: string): boolean => /^(metrics|max|min):/.test(criterion);
 
-/** Return those of accuracy, loss and named means that a score has, in this order. */
-export const criteriaIn = (score: Score): string[] => [
-  ...(['accuracy', 'loss'] as const).filter((key) => score[key] !== null),
-  ...Object.keys(score.metrics).map((name) => NAMED + name),
-];
+/** Return whether a higher value is better, or null if that is unknown. */
+export function isMoreBetter(criterion: string): boolean | null {
+  if (criterion.startsWith(NAMED)) return null;
+  if (isNamed(criterion)) return criterion.startsWith('max:');
+  return MEASURES[keyOf(criterion)].is_more_better;
+}
+
+/** Return those of accuracy, loss and named means that a score has, in this order. `best_by` names its own mean. */
+export function criteriaIn(score: Score, best_by: string = DEFAULT_CRITERION): string[] {
+  const declared = ['accuracy', 'loss'].filter((key) => valueIn(score, key, key) !== null);
+  const names = Object.keys(score.metrics).filter((name) => name !== 'loss');
+  const isChosen = (name: string): boolean => isNamed(best_by) && classOf(best_by) === name;
+  return [...declared, ...names.map((name) => (isChosen(name) ? best_by : NAMED + name))];
+}
 
 /** Return a criterion's value in a score of a run. A score has the value for a class only if that is `best_by`. */
 export function valueIn(score: Score | null | undefined, criterion: string, best_by: string): number | null {
   if (score === null || score === undefined) return null;
-  if (isNamed(criterion)) return new Map(Object.entries(score.metrics)).get(classOf(criterion)) ?? null;
+  if (isNamed(criterion)) return returned(score, classOf(criterion)) ?? returned(score, usualName(classOf(criterion)));
   if (classOf(criterion) !== '') return criterion === best_by ? score.of_class : null;
-  return score[keyOf(criterion)];
+  // A loss below zero is stored among the named means.
+  return criterion === 'loss' ? returned(score, 'loss') : score[keyOf(criterion)];
+}
+
+/** Return the mean that own code has returned under a name. One that fits a field is stored there. */
+function returned(score: Score, name: string): number | null {
+  if (Object.hasOwn(score.metrics, name)) return score.metrics[name]!;
+  const key = MEASURE_KEYS.find((each) => each === name);
+  return key === undefined ? null : score[key];
+}
+
+/** Return the name under which a metric of a Flower app is stored, such as `accuracy` for `eval_acc`. */
+function usualName(name: string): string {
+  const measure = name.toLowerCase().replace(/^(eval|test|val|valid|validation)[-_ ]/, '');
+  if (/^(acc|accuracy)$/.test(measure)) return 'accuracy';
+  return /^(log_?)?loss$/.test(measure) ? 'loss' : name;
 }
 
 /** Return a number that is higher for a better score. It is minus infinity for a score without the value. */
 export function merit(score: Score, best_by: string): number {
   const value = valueIn(score, best_by, best_by);
-  return value === null ? -Infinity : MEASURES[keyOf(best_by)].is_more_better ? value : -value;
+  if (value === null) return -Infinity;
+  return isMoreBetter(best_by) ? value : -value;
 }

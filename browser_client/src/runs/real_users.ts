@@ -1,7 +1,6 @@
 /** The users who keep their examples, such as sites: what a run awaits from each, and their scores. */
 import { PROBLEMS, type UserEvaluated, type UserJoined } from '../schemas/generated/events';
-import { MEASURES } from '../schemas/generated/measures';
-import { isNamed, keyOf, valueIn } from './criterion';
+import { isMoreBetter, valueIn } from './criterion';
 import { isCounted } from './round_view';
 import { currentRound, roundsDone, type RunView } from './run_view';
 
@@ -45,7 +44,8 @@ export function userCurves({ best_by }: RunView, { evaluations }: RealUser, crit
       })
       .sort(([a], [b]) => a - b);
   const [together, alone] = [curve('score'), curve('alone')];
-  const sign = MEASURES[keyOf(criterion)].is_more_better ? 1 : -1;
-  const bestAlone = isNamed(criterion) ? alone.at(-1) : [...alone].sort(([, a], [, b]) => sign * (b - a))[0];
+  const sign = isMoreBetter(criterion) ? 1 : -1;
+  const bestAlone =
+    isMoreBetter(criterion) === null ? alone.at(-1) : [...alone].sort(([, a], [, b]) => sign * (b - a))[0];
   return { together, alone, bestAlone };
 }

@@ -100,3 +100,16 @@ test('a site is compared with its best round alone so far', () => {
   const best = (criterion: string, until?: number) => userCurves(view, bern, criterion, until).bestAlone![0];
   expect([best('accuracy'), best('accuracy', 1), best('loss'), best('metrics:dice')]).toEqual([2, 1, 1, 3]);
 });
+
+test.each([
+  ['loss', [{ loss: 0.3 }, { loss: 0.1 }, { metrics: { loss: -0.3 } }, { metrics: { loss: -0.1 } }]],
+  ['max:accuracy', [{ accuracy: 0.5 }, ...[60, 85, 70].map((accuracy) => ({ metrics: { accuracy } }))]],
+  ['min:rmse', [9, 4, 1, 2].map((rmse) => ({ metrics: { rmse } }))],
+  ['max:eval_acc', [0.1, 0.5, 0.9, 0.8].map((accuracy) => ({ accuracy }))],
+])('%s chooses the best round among what own code returns', (best_by, scores) => {
+  const { view, add } = started();
+  scores.forEach((updated, round) => {
+    add('model.evaluated', { round, images: 60, base: scores[0], updated, users: SITES, best_by });
+  });
+  expect(bestRound(view)?.round).toBe(2);
+});

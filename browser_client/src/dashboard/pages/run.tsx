@@ -431,7 +431,7 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
         {measuresOwn(view) && <td>{own.has(round.round) ? metric.text(own.get(round.round)!) : ''}</td>}
         {hasError && <td>{errorText(round.score?.mean_absolute_error)}</td>}
         {has.backdoor && <td>{metric.text(round.score?.backdoor ?? null)}</td>}
-        {reported.includes('loss') && <td>{toDecimals(round.score?.loss ?? null, 3)}</td>}
+        {reported.includes('loss') && <td>{toDecimals(valueIn(round.score, 'loss', view.best_by), 3)}</td>}
         {named.map((each) => (
           <td key={each}>{toDecimals(valueIn(round.score, each, view.best_by), 3)}</td>
         ))}

@@ -1,10 +1,17 @@
 /** The figures at the top of a run's page. Where the accuracy says little, they begin with what says more. */
 import type { JSX } from 'preact';
 import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
-import { leadingClasses, meansOf, type MeasuredClass, measuredClasses, rareClasses } from '../../runs/class_measures';
+import {
+  guessOf,
+  leadingClasses,
+  meansOf,
+  type MeasuredClass,
+  measuredClasses,
+  rareClasses,
+} from '../../runs/class_measures';
 import { hasEvaluations } from '../../runs/contents';
 import { type ClassMeasure, isNamed, merit, valueIn } from '../../runs/criterion';
-import { changes, type ClassResults } from '../../runs/details';
+import { changes, type ClassResults, displayName } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
 import { ownAccuracyByRound, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
@@ -39,15 +46,26 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
     model && isIndependent(view, model) ? 'the report half' : `held-out ${things}${few}`;
   const valueOf = (model: ScoredRound | undefined, criterion: string): number | null =>
     valueIn(model && resultOf(view, model), criterion, best_by);
-  const result = (criterion: string): JSX.Element => (
-    <Change
-      metric={metricBy(criterion, kind)}
-      label={`${metricBy(criterion, kind).name} on ${on(latest)}${ofModel(latest?.round)}`}
-      value={valueOf(latest, criterion)}
-      before={hasChange ? valueOf(base, criterion) : null}
-    />
-  );
+  const guess = details !== null && has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
+  const result = (criterion: string): JSX.Element => {
+    const measure = metricBy(criterion, kind);
+    const label = `${measure.name} on ${on(latest)}${ofModel(latest?.round)}`;
+    const before = valueOf(base, criterion);
+    const guessed = guess?.values.get(criterion) ?? null;
+    // Random weights can be far below a guess, and a gain over them would flatter a model that has learned nothing.
+    const isGuessBetter = guess !== null && guessed !== null && before !== null && guessed > before;
+    if (isGuessBetter && latest !== base) {
+      const against = `against ${measure.text(guessed)} for always “${displayName(guess.name)}”`;
+      return (
+        <Change metric={measure} label={`${label}, ${against}`} value={valueOf(latest, criterion)} before={guessed} />
+      );
+    }
+    return (
+      <Change metric={measure} label={label} value={valueOf(latest, criterion)} before={hasChange ? before : null} />
+    );
+  };
   const ofClasses = details !== null && view.has.classes ? classFigures(view, details, hasChange) : [];
+  const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== best_by);
   const isOrdinary = ofClasses.length === 0 && best_by === main && !view.has_stop_rule;
   const isBestEarlier =
     best !== null &&
@@ -69,7 +87,7 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
       {best_by !== main && bestFigure}
       {ofClasses}
       {(has.held_out || latest) && result(main)}
-      {others.filter(isNamed).slice(0, MAX_NAMED_MEANS).map(result)}
+      {namedMeans.slice(0, MAX_NAMED_MEANS).map(result)}
       {has.quantity && hasEvaluations(has) && (
         <Figure value={errorText(latest && resultOf(view, latest).mean_absolute_error)} label="mean absolute error" />
       )}

@@ -1,6 +1,6 @@
 /** The sites of a run: who is connected, who is awaited, and what each reaches together with the others and alone. */
 import type { JSX } from 'preact';
-import { isNamed } from '../../runs/criterion';
+import { isMoreBetter } from '../../runs/criterion';
 import { owedBy, problemOf, type RealUser, userCurves } from '../../runs/real_users';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
 import type { SiteState } from '../../schemas/generated/gateway';
@@ -76,7 +76,7 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
       <p class="lead">
         {has('score') && `${capital(metricBy(criterion, view.kind).name)} on each site's own held-out examples. `}
         {has('alone') &&
-          `“Together” is the run's model. The small number compares it with the ${isNamed(criterion) ? 'latest' : 'best'} round that the site has trained alone${isNamed(criterion) ? '' : ', which favours training alone'}.`}
+          `“Together” is the run's model. The small number compares it with the ${isMoreBetter(criterion) === null ? 'latest' : 'best'} round that the site has trained alone${isMoreBetter(criterion) === null ? '' : ', which favours training alone'}.`}
       </p>
       <ul class="plain sites">
         {shown.map((site) => (
@@ -172,7 +172,7 @@ function SiteScores({
         {bestAlone && (
           <Figure
             value={metric.text(bestAlone[1])}
-            label={`${isNamed(criterion) ? '' : 'best '}alone, round ${bestAlone[0]}`}
+            label={`${isMoreBetter(criterion) === null ? '' : 'best '}alone, round ${bestAlone[0]}`}
           />
         )}
       </dl>
