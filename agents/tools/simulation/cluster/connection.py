@@ -14,9 +14,11 @@ import pickle
 import pkgutil
 import re
 import warnings
+from collections import deque
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeVar
 from uuid import uuid4
 from weakref import WeakValueDictionary
@@ -36,6 +38,8 @@ TRIES = 3
 """Most starts of a job whose worker or process dies. A job's own error ends it, unless ``_LACK`` matches."""
 CONNECT_S, ANSWER_S, LOOK_S = 10.0, 60.0, 0.5
 """Seconds to reach the scheduler, for a short answer of it or of a worker, and between two looks for new workers."""
+KEPT_PIECES = 6
+"""Pieces that stay in the memory of the cluster. A run has about so many parcels: data, model, code and labels."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
 _LACK = re.compile(r"\b(ModuleNotFound|Import|FileNotFound)Error\b.*")
 """Matches errors that another worker may not have. They come quickly, so one worker would fail most of a sweep."""
@@ -51,6 +55,7 @@ class _Worker:
     has_gpu: bool = False
     has: set[str] = field(default_factory=set)
     jobs: set[asyncio.Task[bytes | str]] = field(default_factory=set)
+    receiving: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 @contextlib.contextmanager
@@ -119,8 +124,9 @@ class Cluster:
         self._client, self._most, self._name = client, most, uuid4().hex
         self._workers: dict[str, _Worker] = {}
         self._watchers: dict[str, Callable[[Any], object]] = {}
-        self._sent = WeakValueDictionary[str, Any]()
-        """The parcels that Dask holds for running jobs. Further workers copy them from each other."""
+        self._sent = WeakValueDictionary[tuple[str, int], Any]()
+        """The pieces of parcels that Dask holds for a transfer. Further workers copy them from each other."""
+        self._last_pieces = deque[Any](maxlen=KEPT_PIECES)
         self._changed, self._sending = asyncio.Condition(), asyncio.Lock()
         self._unfinished: set[Future[Any]] = set()
         self._said: set[str] = set()
@@ -139,6 +145,7 @@ class Cluster:
         """End all jobs. If the workers cannot be reached, they notice the lost connection themselves."""
         for future in [*self._unfinished]:
             future.cancel()
+        self._last_pieces.clear()
         if self._failure is None:
             with contextlib.suppress(Exception):
                 self._client.run(remote.end_children, self._name, on_error="ignore", callback_timeout=CONNECT_S)
@@ -276,25 +283,21 @@ class Cluster:
                 self._say_once(f"{worker.name}: {answer}, so its work is repeated")
         raise self._failure or WorkerFailedError(
             f"{TRIES} attempts failed, the last because {answer!s}",
-            hint="read the log of the workers; if they lack memory, give them fewer threads",
+            hint="read the log of the workers; if they lack memory, raise their --memory-limit, or give them fewer "
+            "threads",
         )
 
     async def _attempt(
         self, worker: _Worker, job: bytes, parcels: Parcels, watch: Callable[[Any], object]
     ) -> bytes | str:
-        key, name = f"fedbus-{uuid4().hex}", f"{remote.__name__}:carry_out"
-        # Dask copies bytes several times on their way, but no array.
-        self._watchers[key], array = watch, np.frombuffer(job, np.uint8)
+        key = f"fedbus-{uuid4().hex}"
+        self._watchers[key] = watch
         try:
-            given = {it: None if it in worker.has else await self._send(parcels, it, worker) for it in parcels}
-            # The scheduler unpickles each function. A lambda travels as code, so the scheduler needs no fedbus.
-            future = self._client.submit(
-                lambda *it: pkgutil.resolve_name(name)(*it), self._name, array, given, key=key, workers=[worker.address]
-            )
-            try:
-                answer: bytes | str = await future
-            finally:
-                future.release()
+            for digest in parcels:
+                await self._deliver(parcels, digest, worker)
+            # Dask copies bytes several times on their way, but no array.
+            array = np.frombuffer(job, np.uint8)
+            answer: bytes | str = await self._call(worker, "carry_out", self._name, array, tuple(parcels), key=key)
         except ClusterError:
             raise
         except Exception as error:
@@ -306,13 +309,41 @@ class Cluster:
             return f"Dask reported {type(error).__name__} ({str(error)[:200]})"
         finally:
             del self._watchers[key]
-        worker.has.update(parcels)
         return answer
 
-    async def _send(self, parcels: Parcels, digest: str, worker: _Worker) -> Any:
+    async def _call(self, worker: _Worker, function: str, *arguments: object, key: str) -> Any:
+        """Call a function of the module ``worker`` on a worker."""
+        name = f"{remote.__name__}:{function}"
+        # The scheduler unpickles each function. A lambda travels as code, so the scheduler needs no fedbus.
+        future = self._client.submit(
+            lambda *values: pkgutil.resolve_name(name)(*values), *arguments, key=key, workers=[worker.address]
+        )
+        try:
+            return await future
+        finally:
+            future.release()
+
+    async def _deliver(self, parcels: Parcels, digest: str, worker: _Worker) -> None:
+        """Send a parcel piece by piece, unless the worker has it. So no process holds all of it in memory."""
+        async with worker.receiving:
+            if digest in worker.has:
+                return
+            transfer = uuid4().hex
+            pieces = await asyncio.to_thread(parcels.pieces, digest)
+            for index, piece in enumerate(pieces):
+                is_last = index == len(pieces) - 1
+                pack = partial(parcels.packed, digest, piece, is_last=is_last)
+                sent = await self._send((digest, index), pack, worker)
+                key = f"piece-{transfer}-{index}"
+                await self._call(worker, "store_piece", digest, transfer, sent, is_last, key=key)
+            worker.has.add(digest)
+            # Workers that begin later still copy the last piece from this one. Most parcels have no other.
+            self._last_pieces.append(sent)
+
+    async def _send(self, name: tuple[str, int], pack: Callable[[], bytes], worker: _Worker) -> Any:
         async with self._sending:
-            if (sent := self._sent.get(digest)) is None or sent.status != "finished":
-                packed = await asyncio.to_thread(parcels.packed, digest)
+            if (sent := self._sent.get(name)) is None or sent.status != "finished":
+                packed = await asyncio.to_thread(pack)
                 (sent,) = await self._client.scatter([packed], workers=[worker.address], hash=False)
-                self._sent[digest] = sent
+                self._sent[name] = sent
             return sent

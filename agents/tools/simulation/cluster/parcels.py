@@ -8,6 +8,7 @@ import pickle
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.run_sources import RunSources
@@ -18,7 +19,13 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import cached_sha256_of, files_below
 
 MAX_BYTES = 16 * 10**9
-"""Largest dataset or model. It passes through the memory of the caller, the scheduler and each worker."""
+"""Largest dataset or model."""
+PIECE_BYTES = 16 << 20
+"""Bytes that travel at a time. Dask holds several copies of them, and kills a worker that exceeds its memory."""
+_FILE_BYTES = 256
+"""What a file's name counts in a piece, so that a piece of tiny files is limited too."""
+_HIDDEN_DATA = frozenset({".zarray", ".zattrs", ".zgroup", ".zmetadata"})
+"""The hidden files of Zarr, without which its arrays cannot be read."""
 Files = Mapping[str, Path | bytes]
 
 
@@ -31,12 +38,20 @@ class ClusterError(FedbusError):
     code = "cluster"
 
 
+class Slice(NamedTuple):
+    """A part of a file in a parcel."""
+
+    name: str
+    offset: int
+    size: int
+
+
 class Parcels(dict[str, Files]):
     """Folders of files by their digests. Each method adds files, and returns their place on a worker."""
 
     def add(self, files: Files) -> Path:
         """Add files by their relative names. Raise ClusterError if they are too large."""
-        size = sum(len(it) if isinstance(it, bytes) else it.stat().st_size for it in files.values())
+        size = sum(map(_size_of, files.values()))
         if size > MAX_BYTES:
             raise ClusterError(
                 f"data or model have {size / 1e9:,.1f} GB, and at most {MAX_BYTES // 10**9} GB travel to a worker",
@@ -56,7 +71,8 @@ class Parcels(dict[str, Files]):
 
     def code(self, code: OwnCode) -> OwnCode:
         """Add own code as it was read, its first model, and the data that it loads."""
-        data = {folder: self.add(files_below(folder)) for folder in {path.parent for path in code.data.values()}}
+        folders = {path.parent for path in code.data.values()}
+        data = {folder: self.add(_data_in(folder)) for folder in folders}
         return replace(
             code,
             source=replace(code.source, folder=self.add(code.source.files)),
@@ -67,7 +83,7 @@ class Parcels(dict[str, Files]):
     def sources(self, sources: RunSources) -> RunSources:
         """Add the data, the model and the code of a run."""
         if sources.datasets:
-            users, held_out = (self.add(files_below(folder)) for folder in sources.datasets)
+            users, held_out = (self.add(_data_in(folder)) for folder in sources.datasets)
             sources = replace(sources, users=users, held_out=held_out)
         artifacts = self.model(sources.artifacts, load_manifest(sources.artifacts, verify=False))
         return replace(sources, artifacts=artifacts, code=sources.code and self.code(sources.code))
@@ -79,13 +95,50 @@ class Parcels(dict[str, Files]):
         has_graph = isinstance(data.manifest, ArtifactManifest)
         return replace(data, folder=self.model(data.folder, data.graph)) if has_graph else data
 
-    def packed(self, digest: str) -> bytes:
-        """Return the contents of a parcel. Raise ClusterError if a file has changed since it was added."""
+    def pieces(self, digest: str) -> list[list[Slice]]:
+        """Divide a parcel into at least one piece of about ``PIECE_BYTES`` or fewer."""
+        pieces: list[list[Slice]] = [[]]
+        filled = 0
+        for name, file in sorted(self[digest].items()):
+            size = _size_of(file)
+            # An empty file needs a slice too.
+            for offset in range(0, max(size, 1), PIECE_BYTES):
+                part = Slice(name, offset, min(PIECE_BYTES, size - offset))
+                if pieces[-1] and filled + part.size > PIECE_BYTES:
+                    pieces.append([])
+                    filled = 0
+                pieces[-1].append(part)
+                filled += part.size + _FILE_BYTES
+        return pieces
+
+    def packed(self, digest: str, piece: list[Slice], *, is_last: bool) -> bytes:
+        """Return the contents of a piece. For the last one, raise ClusterError if a file of the parcel has changed."""
         files = self[digest]
-        contents = {name: it if isinstance(it, bytes) else it.read_bytes() for name, it in files.items()}
-        if _digest_of(files) != digest:
+        contents = [(part.name, part.offset, _read(files[part.name], part)) for part in piece]
+        if is_last and _digest_of(files) != digest:
             raise ClusterError("the files of the data or the model have changed", hint="run the command again")
         return pickle.dumps(contents)
+
+
+def _data_in(folder: Path) -> dict[str, Path]:
+    """Return the files below a folder without the hidden ones, such as ``.env``, which can contain secrets."""
+
+    def is_hidden(name: str) -> bool:
+        return any(part.startswith(".") and part not in _HIDDEN_DATA for part in name.split("/"))
+
+    return {name: path for name, path in files_below(folder).items() if not is_hidden(name)}
+
+
+def _size_of(file: Path | bytes) -> int:
+    return len(file) if isinstance(file, bytes) else file.stat().st_size
+
+
+def _read(file: Path | bytes, part: Slice) -> bytes:
+    if isinstance(file, bytes):
+        return file[part.offset : part.offset + part.size]
+    with file.open("rb") as opened:
+        opened.seek(part.offset)
+        return opened.read(part.size)
 
 
 def pickled(job: object, own_part: str) -> bytes:

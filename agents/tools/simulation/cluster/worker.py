@@ -15,11 +15,10 @@ import platform
 import re
 import shutil
 import sys
-import tempfile
 import threading
 import time
 import weakref
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Sequence
 from importlib.metadata import PackageNotFoundError, version
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -66,9 +65,14 @@ def describe(dask_worker: Any) -> dict[str, Any]:
     return {"name": dask_worker.name, "software": software(), "has_gpu": _has_gpu(dask_worker), "has": has}
 
 
-def _has_gpu(worker: Any) -> bool:
-    visible = os.environ.get("CUDA_VISIBLE_DEVICES", "0" * Path("/dev/nvidia0").exists())
-    return bool(worker.state.total_resources.get("GPU", visible not in ("", "-1", "NoDevFiles")))
+def _has_gpu(worker: Any, devices: Path = Path("/dev")) -> bool:
+    resources = worker.state.total_resources
+    if "GPU" in resources:
+        return bool(resources["GPU"])
+    if (visible := os.environ.get("CUDA_VISIBLE_DEVICES")) is not None:
+        return visible not in ("", "-1", "NoDevFiles")
+    # A container gets its GPUs under the numbers that they have on its host.
+    return any(devices.glob("nvidia[0-9]*"))
 
 
 def _store_of(worker: Any) -> Path:
@@ -76,17 +80,40 @@ def _store_of(worker: Any) -> Path:
     return store
 
 
-def carry_out(caller: str, job: Any, parcels: Mapping[str, bytes | None]) -> bytes | str:
-    """Return the pickled result of a job, or why it has none. ``parcels`` has None for files that came earlier."""
+def store_piece(digest: str, transfer: str, packed: bytes, is_last: bool) -> None:
+    """Write a piece of a parcel to the disk. The parcel gets its name only with the last piece.
+
+    Args:
+        transfer: a name that all pieces of this transfer share. Other callers may send the same parcel meanwhile.
+    """
+    from distributed import get_worker
+
+    store = _store_of(get_worker())
+    partial = store / f"partial-{transfer}"
+    partial.mkdir(exist_ok=True)
+    for name, offset, content in pickle.loads(packed):
+        path = partial / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with path.open("r+b" if offset else "wb") as file:
+            file.seek(offset)
+            file.write(content)
+    if is_last:
+        with _LOCK:
+            if (store / digest).exists():
+                shutil.rmtree(partial)
+            else:
+                partial.rename(store / digest)
+
+
+def carry_out(caller: str, job: Any, parcels: Sequence[str]) -> bytes | str:
+    """Return the pickled result of a job, or why it has none. ``parcels`` are the digests of its files."""
     from distributed import get_worker
 
     worker: Any = get_worker()
     key, store, reported = worker.get_current_task(), _store_of(worker), 0.0
-    for digest, packed in parcels.items():
+    for digest in parcels:
         if not (store / digest).is_dir():
-            if packed is None:
-                return "the worker has lost its files"
-            _unpack(packed, store / digest)
+            return "the worker has lost its files"
         os.utime(store / digest)
     with _GPU if _has_gpu(worker) else contextlib.nullcontext(), _Child.of(caller, store) as child:
         with contextlib.suppress(EOFError, OSError):
@@ -103,16 +130,6 @@ def carry_out(caller: str, job: Any, parcels: Mapping[str, bytes | None]) -> byt
                     worker.log_event(TOPIC, (key, step))
         child.end()
         return f"its process ended with exit code {child.process.exitcode}"
-
-
-def _unpack(packed: bytes, folder: Path) -> None:
-    with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
-        for name, content in pickle.loads(packed).items():
-            Path(partial, name).parent.mkdir(parents=True, exist_ok=True)
-            Path(partial, name).write_bytes(content)
-        with _LOCK:
-            if not folder.exists():
-                os.rename(partial, folder)
 
 
 def end_children(caller: str) -> None:

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import dask
 import numpy as np
@@ -17,8 +18,11 @@ import pytest
 import fedbus
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.strategies.fedavg import FedAvg
+from fedbus.agents.runtime.own_code.simulated import OwnCode
+from fedbus.agents.runtime.own_code.source import read_source
 from fedbus.agents.tools.simulation.cluster.connection import connect
 from fedbus.agents.tools.simulation.cluster.parcels import ClusterError, Parcels
+from fedbus.agents.tools.simulation.cluster.worker import _has_gpu
 from fedbus.bus.errors import FedbusError
 from tests.dask_cluster import DaskCluster, until
 from tests.simulated_code import LOADING, loading, models, softmax
@@ -53,7 +57,14 @@ def test_a_sweep_has_the_same_results_and_files_travel_once(cluster, tmp_path, m
             step.model[:] = step.parent + step.model / 2
 
     sent, packed = [], Parcels.packed
-    monkeypatch.setattr(Parcels, "packed", lambda self, digest: sent.append(digest) or packed(self, digest))
+
+    def noted(self, digest, piece, *, is_last):
+        sent.append((digest, *piece))
+        return packed(self, digest, piece, is_last=is_last)
+
+    monkeypatch.setattr(Parcels, "packed", noted)
+    # The model and the images then need several pieces each.
+    monkeypatch.setattr("fedbus.agents.tools.simulation.cluster.parcels.PIECE_BYTES", 1 << 20)
     monkeypatch.chdir(tmp_path)
     softmax(tmp_path)
     (tmp_path / "labels.json").write_text(json.dumps({f"user-00{at}": ["bag", "coat"] * 10 for at in range(4)}))
@@ -67,7 +78,7 @@ def test_a_sweep_has_the_same_results_and_files_travel_once(cluster, tmp_path, m
     assert (there.digest, there.problems) == (here.digest, {})
     assert there.markdown(["final", "users"]) == here.markdown(["final", "users"])
     assert not fedbus.sweep(users=2, rounds=1, runs=runs[:1], cluster=cluster.address).problems
-    assert len(sent) == len(set(sent)) > 0
+    assert len(sent) == len(set(sent)) > len({digest for digest, *_ in sent})
     assert not cluster.children()
 
 
@@ -259,7 +270,26 @@ def test_files_that_are_too_large_or_have_changed_are_not_sent(tmp_path, monkeyp
     digest = parcels.file(file).parent.name
     file.write_text("second")
     with pytest.raises(ClusterError, match="have changed"):
-        parcels.packed(digest)
+        parcels.packed(digest, parcels.pieces(digest)[-1], is_last=True)
     monkeypatch.setattr("fedbus.agents.tools.simulation.cluster.parcels.MAX_BYTES", 5)
     with pytest.raises(ClusterError, match="travel to a worker"):
         parcels.file(file)
+
+
+def test_hidden_files_of_the_data_stay_behind(tmp_path):
+    for name in ("ann/rows.csv", "ann/.env", "ann/scan/.zarray", ".env", ".git/config"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    (tmp_path / "study.py").write_text("def train(parameters, task):\n    return parameters\n")
+    parcels = Parcels()
+    code = parcels.code(OwnCode(read_source(str(tmp_path / "study.py")), data={"ann": tmp_path / "ann"}))
+    assert sorted(parcels[code.data["ann"].parent.name]) == ["ann/rows.csv", "ann/scan/.zarray", "study.py"]
+
+
+def test_a_gpu_counts_under_any_number(tmp_path, monkeypatch):
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    worker = SimpleNamespace(state=SimpleNamespace(total_resources={}))
+    (tmp_path / "nvidiactl").touch()
+    assert not _has_gpu(worker, tmp_path)
+    (tmp_path / "nvidia3").touch()
+    assert _has_gpu(worker, tmp_path)
