@@ -17,11 +17,13 @@ from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
+from fedbus.agents.tools.cli.run_source import recording_path
 from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, export_run, export_runs, exporter, settled
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import NoStreamsError
 from fedbus.bus.process.logs import ThrottledLog, configure
+from fedbus.bus.recording.files import bus_of, load_recording
 from fedbus.bus.schemas.subjects import valid_token
 
 STREAMS_PAUSE_S = 2.0
@@ -32,7 +34,8 @@ log = logging.getLogger(__name__)
 def export(
     to: Annotated[str, typer.Option("--to", help=f"Target of the export: {', '.join(EXPORT_TARGETS)}.")],
     run: Annotated[
-        str | None, typer.Argument(help="Name of the run. Default: all open and future runs, until Ctrl-C.")
+        str | None,
+        typer.Argument(help="Name of the run, or a recording. Default: all open and future runs, until Ctrl-C."),
     ] = None,
     out: Annotated[Path, typer.Option("-o", "--out", help="Folder for exported files.")] = Path("runs"),
 ) -> None:
@@ -44,8 +47,12 @@ def export(
         asyncio.run(until_interrupted(_export_all(use_running_fedbus(), lambda name: exporter(to, name, out))))
         return
     configure("export", level=logging.WARNING)
-    target = exporter(to, valid_token(run), out)
-    view = asyncio.run(until_interrupted(_export(run, target)))
+    path = recording_path(run)
+    recording = load_recording(path) if path else None
+    run = recording.run if recording else valid_token(run)
+    target = exporter(to, run, out)
+    work = export_run(bus_of(recording), run, target, live=False) if recording else _export(run, target)
+    view = asyncio.run(until_interrupted(work))
     if view is None:
         console.print(f"{run}: export stopped. Run the command again to complete it")
         raise typer.Exit(INTERRUPTED)

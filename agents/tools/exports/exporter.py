@@ -25,6 +25,7 @@ from fedbus.agents.tools.analysis.tables import classes_table, round_rows, round
 from fedbus.agents.tools.exports.trackers import TrackerUnavailableError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
+from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 
@@ -161,21 +162,24 @@ def settings(view: RunView) -> dict[str, Setting]:
     }
 
 
-async def export_run(bus: Bus, run: str, exporter: Exporter) -> RunView:
+async def export_run(bus: EventBus, run: str, exporter: Exporter, *, live: bool = True) -> RunView:
     """Export the run's rounds until the run has finished, and return its final state.
 
     Rounds that are already final are exported in one call, later ones as they become final. Calls are retried while the
     tracker does not answer.
 
+    Args:
+        live: whether to wait for further events. A recording gets none, even if its run had not finished.
+
     Raises:
         RunUnknownError: there is no such run.
         TrackerUnavailableError: the tracker did not answer for ``UNREACHABLE_S`` seconds.
     """
-    if (await find_run(bus, run)).config.is_endless and not await end_of(bus, run):
+    if (await find_run(bus, run)).config.is_endless and live and not await end_of(bus, run):
         log.warning("%s has no last round, so its export goes on until you stop it", run)
     view, exported, has_begun = RunView(run), 0, False
     try:
-        async with bus.follow(events_of(run)) as items:
+        async with bus.follow(events_of(run), live=live) as items:
             async for item in items:
                 if isinstance(item, Stored):
                     if view.fold(item) and isinstance(item.event.data, ModelEvaluated):

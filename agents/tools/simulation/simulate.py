@@ -41,6 +41,7 @@ from fedbus.agents.tools.simulation.engine_choice import named_device, torch_dev
 from fedbus.agents.tools.simulation.learner import EngineLearner, Learner, ManyUsersLearner, RunData
 from fedbus.agents.tools.simulation.run import HeldOutEvaluations, Restart, SimulatedRun
 from fedbus.agents.tools.simulation.time_shares import TimeShares
+from fedbus.agents.tools.simulation.update_size import check_update_size
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE, load_manifest
@@ -221,6 +222,7 @@ def _carry_out(
         started = run_to_end(start_and_label(bus, run, config, sources, simulated, options.labels))
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     manifest = parse_manifest(config.kind, objects.read(started.artifacts))
+    check_update_size(config, manifest.trainable_count)
     crew = crew_for(RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled))
     simulation = SimulatedRun(
         log,
