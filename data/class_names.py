@@ -10,8 +10,8 @@ from typing import Annotated, Protocol
 
 from pydantic import AfterValidator
 
-from fedbus.bus.schemas.values import MAX_CLASS_NAME, ClassName
-from fedbus.data.encodings import read_text
+from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, ClassName
+from fedbus.data.encodings import read_limited_text
 from fedbus.data.errors import ClassNamesError, PreparationError
 from fedbus.data.tables.spellings import folded, plain_label, without_stop
 from fedbus.data.wording import listed
@@ -138,11 +138,11 @@ def read_class_names(path: Path) -> tuple[str, ...]:
 
     The file has one name per line, a JSON list, or a JSON object from index to name (Hugging Face's ``id2label``).
 
-    Raises ClassNamesError if the file cannot be read, looks like a table, has fewer than two names, or has an empty or
-    too long one.
+    Raises ClassNamesError if the file cannot be read, looks like a table, has fewer than two names or more than
+    `MAX_CLASSES`, or has an empty or too long one.
     """
     try:
-        text = read_text(path)
+        text = read_limited_text(path)
     except (OSError, ValueError) as error:
         raise ClassNamesError(f"cannot read class names from {path}: {error}", hint=_HINT) from None
     try:
@@ -162,4 +162,7 @@ def read_class_names(path: Path) -> tuple[str, ...]:
             )
     if len(content) < 2 or not all(isinstance(name, str) and name.strip() for name in content):
         raise ClassNamesError(f"{path} must list at least two class names, none of them empty", hint=_HINT)
+    if len(content) > MAX_CLASSES:
+        message = f"{path} lists {len(content):,} classes; the maximum is {MAX_CLASSES:,}"
+        raise ClassNamesError(message, hint="merge or remove the rarest classes")
     return check_name_lengths(make_unique(content))

@@ -28,6 +28,8 @@ _PEEKED_WORDS = 100
 """Words with other letters than ASCII among which examples for a note are chosen."""
 _SHOWN_LENGTH = 40
 """Maximum characters of examples in a note."""
+MAX_DESCRIPTION_BYTES = 64 << 20
+"""Largest schema, and largest list of class names. A schema with 100,000 columns has about 25 MB."""
 MAX_TOML_DEPTH = 50
 """Most levels of tables and lists in a TOML file. Settings have about five."""
 ENCODING_HINT = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
@@ -62,6 +64,15 @@ def read_text(path: Path) -> str:
     Raises OSError if the file cannot be read, and UnicodeError if it does not contain text.
     """
     return decode(path.read_bytes()).text
+
+
+def read_limited_text(path: Path) -> str:
+    """Return the text of a schema or a list of names. Raise as `read_text` does, and ValueError if it is too large."""
+    with path.open("rb") as stream:
+        content = stream.read(MAX_DESCRIPTION_BYTES + 1)
+    if len(content) > MAX_DESCRIPTION_BYTES:
+        raise ValueError(f"it has more than {MAX_DESCRIPTION_BYTES >> 20} MiB, the maximum for such a file")
+    return decode(content).text
 
 
 def parse_toml(text: str) -> dict[str, Any]:

@@ -50,8 +50,7 @@ def check_examples(
         survey, [*named, *(column.name for column in survey.inputs if column.is_time and options.latest)]
     )
     found = (*masks, *labels, *find_emptiness(survey, persons), *leaks, *close, *find_codes(survey))[:MAX_FINDINGS]
-    if not has_schema:
-        note_strongest(survey, note)
+    note_strongest(survey, note, "remove it from schema.json" if has_schema else "leave it out with --without")
     return tuple(map(_for_schema, found)) if has_schema else found
 
 

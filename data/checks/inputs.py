@@ -69,7 +69,7 @@ def find_leaks(survey: Survey, explained_otherwise: Sequence[str]) -> Iterator[F
             yield finding("leak", evidence, f"{condition}, add", *repeated("--without", [it.name for it in leaks]))
 
 
-def note_strongest(survey: Survey, note: Note) -> None:
+def note_strongest(survey: Survey, note: Note, remedy: str) -> None:
     """Name the few inputs that say much more than most. Only their owner knows whether they are measured too late."""
     ranked = sorted(survey.inputs, key=lambda column: -column.explained)
     if len(ranked) < 3 or any(column.content.numbers.ndim > 1 for column in ranked):
@@ -78,7 +78,7 @@ def note_strongest(survey: Survey, note: Note) -> None:
     if strongest := [f"{it.name} {it.explained:.0%}" for it in ranked[:_MAX_STRONGEST] if it.explained > least]:
         note(
             f"inputs that explain most of {survey.label}: "
-            f"{one_line(', '.join(strongest))}; if one is known only afterwards, leave it out with --without"
+            f"{one_line(', '.join(strongest))}; if one is known only afterwards, {remedy}"
         )
 
 

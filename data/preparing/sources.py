@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import as_classes, labels_in, unknown_classes_error
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_manifest
-from fedbus.data.encodings import ENCODING_HINT, is_text, read_beginning, read_text
+from fedbus.data.encodings import ENCODING_HINT, is_text, read_beginning, read_limited_text
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples, with_classes
 from fedbus.data.file_access import files_below
@@ -87,14 +87,14 @@ def read_earlier(path: Path) -> EarlierDataset:
     """
     if path.is_file():
         try:
-            schema = SchemaFile.model_validate_json(read_text(path))
-        except UnicodeError as error:
-            raise PreparationError(f"{path} is not the schema of a table: {error}") from error
+            schema = SchemaFile.model_validate_json(read_limited_text(path))
         except ValidationError as error:
             raise PreparationError(
                 f"{path} is not the schema of a table: {describe_error(error)}",
                 hint="correct it, or prepare the data again",
             ) from error
+        except ValueError as error:
+            raise PreparationError(f"{path} is not the schema of a table: {error}") from error
         manifest = path.with_name(MANIFEST_NAME)
         return EarlierDataset(read_manifest(manifest) if manifest.is_file() else None, schema.table, schema.scaling)
     folder = path / USERS if (path / USERS / MANIFEST_NAME).is_file() else path

@@ -3,40 +3,53 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
 from pydantic import ValidationError
 
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.dataset import DatasetManifest, load_dataset
-from fedbus.data.encodings import read_short_text, read_text
+from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_limited_text, read_short_text
 from fedbus.data.errors import PreparationError, reading
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.tables.label import level_name
-from fedbus.data.tables.schema import SPREAD, CategoryColumn, ClassLabel, NumberColumn, Scaling, SchemaFile, names_of
+from fedbus.data.tables.schema import (
+    SPREAD,
+    CategoryColumn,
+    ClassLabel,
+    Column,
+    NumberColumn,
+    Scaling,
+    SchemaFile,
+    names_of,
+)
+from fedbus.data.tables.table import HARMLESS_LENGTH
 from fedbus.data.tokens import BYTES
 
 _HINT = "correct it, or write it with fedbus site schema"
+_UNSCALED = 0.0, 1.0
+"""The mean and the deviation that leave a value as it is."""
 
 
 def read_schema(path: Path) -> tuple[DatasetManifest, ExampleSchema | None]:
     """Return a manifest without examples, and the schema itself unless it is a table's. Raise PreparationError."""
-    with reading(path, PreparationError, OSError, UnicodeError, hint=_HINT):
-        text = read_text(path)
+    with reading(path, PreparationError, OSError, ValueError, hint=_HINT):
+        text = read_limited_text(path)
     try:
         if re.search(r'"kind"\s*:', text):
             schema = ExampleSchema.model_validate_json(text)
-            vocabulary = len(BYTES) if schema.kind == "texts" else None
-            fields = dict[str, Any](
-                classes=schema.classes, image=schema.image, tokens=schema.tokens, vocabulary=vocabulary
-            )
-        else:
-            schema, fields = None, _table_fields(SchemaFile.model_validate_json(text))
-        return DatasetManifest(name="suggested", licence="unknown", notice="", **fields), schema
+            return _manifest(_example_fields(schema)), schema
+        return _manifest(_table_fields(SchemaFile.model_validate_json(text))), None
     except ValueError as error:
         reason = _describe(error) if isinstance(error, ValidationError) else error
         raise PreparationError(f"{path} is not a schema: {reason}", hint=_HINT) from error
+
+
+def _manifest(fields: dict[str, Any]) -> DatasetManifest:
+    return DatasetManifest(name="suggested", licence="unknown", notice="", **fields)
 
 
 def _describe(error: ValidationError) -> str:
@@ -48,34 +61,69 @@ def _describe(error: ValidationError) -> str:
 
 def is_schema(path: Path) -> bool:
     """Return whether a file looks like a schema, and not like data or a list of class names."""
-    return re.match(r'(?s)\s*\{.*"(classes|levels)"\s*:', read_short_text(path, 1 << 26)) is not None
+    return re.match(r'(?s)\s*\{.*"(classes|levels)"\s*:', read_short_text(path, MAX_DESCRIPTION_BYTES)) is not None
 
 
 def described_by(path: Path) -> DatasetManifest:
     """Return the manifest of a dataset folder, or that of a schema."""
-    return read_schema(path)[0] if is_schema(path) else load_dataset(path, verify=False).manifest
+    is_too_large = path.is_file() and path.stat().st_size > MAX_DESCRIPTION_BYTES
+    if is_too_large or is_schema(path):
+        return read_schema(path)[0]
+    return load_dataset(path, verify=False).manifest
+
+
+def _example_fields(schema: ExampleSchema) -> dict[str, Any]:
+    vocabulary = len(BYTES) if schema.kind == "texts" else None
+    return {"classes": schema.classes, "image": schema.image, "tokens": schema.tokens, "vocabulary": vocabulary}
 
 
 def _table_fields(file: SchemaFile) -> dict[str, Any]:
     """Complete a schema that may have been edited, so that no site scales or fills by its own rows, or drops any."""
-    label, names, given = file.label, file.value_names, file.scaling or Scaling(mean=(), deviation=())
+    label = file.label
     classes = label.classes if isinstance(label, ClassLabel) else tuple(map(level_name, label.levels))
-    if len(classes) < 2 or not names or label.name in (column.name for column in file.columns):
-        raise ValueError("it needs a column, and a label with two classes that is not among its columns")
-    # A column that was renamed or added has only its range.
-    numbers = [column for column in file.columns if isinstance(column, NumberColumn)]
-    known = {it.name: ((it.low + it.high) / 2, abs(it.high - it.low) / (2 * SPREAD) or 1) for it in numbers}
-    known |= dict(zip(given.columns or names, zip(given.mean, given.deviation, strict=True), strict=False))
-    mean, deviation = zip(*(known.get(name, (0.0, 1.0)) for name in names), strict=True)
-    columns = tuple(
-        column
-        if isinstance(column, CategoryColumn) or column.gap is not None
-        else column.model_copy(update={"gap": known.get(names_of(column)[0], (0.0,))[0]})
-        for column in file.columns
-    )
+    _check_table(file, len(classes))
+    names = file.value_names
+    scales = _known_scales(file)
+    columns = tuple(_with_gap(column, scales) for column in file.columns)
     # The columns that are left out would tell each site what the others have.
     table = file.table.model_copy(update={"columns": columns, "left_out": ()})
     # fedbus writes null for values that stay as they are. A schema that was written by hand lacks the field.
-    is_scaled = file.scaling or "scaling" not in file.model_fields_set
-    scaling = Scaling(mean=mean, deviation=deviation, columns=names) if is_scaled else None
+    scaling = None
+    if file.scaling or "scaling" not in file.model_fields_set:
+        mean, deviation = zip(*(scales.get(name, _UNSCALED) for name in names), strict=True)
+        scaling = Scaling(mean=mean, deviation=deviation, columns=names)
     return {"classes": classes, "values": len(names), "table": table, "scaling": scaling}
+
+
+def _check_table(file: SchemaFile, classes: int) -> None:
+    """Raise ValueError if no run can have this schema. Check its size before anything of that size is built."""
+    names = Counter(column.name for column in file.columns)
+    if classes < 2 or not names or file.label.name in names:
+        raise ValueError("it needs a column, and a label with two classes that is not among its columns")
+    if classes > MAX_CLASSES:
+        raise ValueError(f"its label has {classes:,} classes or levels; the maximum is {MAX_CLASSES:,}")
+    if repeated := [name for name, count in names.items() if count > 1]:
+        raise ValueError(f"it has the column {repeated[0]!r} more than once")
+    values = sum(column.width if isinstance(column, NumberColumn) else len(names_of(column)) for column in file.columns)
+    if values > HARMLESS_LENGTH:
+        raise ValueError(f"its examples have {values:,} values; the maximum is {HARMLESS_LENGTH:,}")
+
+
+def _known_scales(file: SchemaFile) -> dict[str, tuple[float, float]]:
+    """Return the mean and the deviation of values by name. A column that was renamed or added has only its range."""
+    scales = {}
+    for column in file.columns:
+        if isinstance(column, NumberColumn):
+            deviation = abs(column.high - column.low) / (2 * SPREAD) or 1
+            scales[column.name] = (column.low + column.high) / 2, deviation
+    if (scaling := file.scaling) is not None:
+        given = zip(scaling.mean, scaling.deviation, strict=True)
+        scales.update(zip(scaling.columns or file.value_names, given, strict=False))
+    return scales
+
+
+def _with_gap(column: Column, scales: dict[str, tuple[float, float]]) -> Column:
+    if isinstance(column, CategoryColumn) or column.gap is not None:
+        return column
+    mean, _ = scales.get(names_of(column)[0], _UNSCALED)
+    return column.model_copy(update={"gap": mean})

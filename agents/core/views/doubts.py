@@ -5,6 +5,7 @@ from __future__ import annotations
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
+from fedbus.agents.core.views.real_user import doubts_of_users
 from fedbus.agents.core.views.run import RunView
 
 BETTER_RECALL = 1.1
@@ -21,8 +22,10 @@ FALLING_LOSS = 0.02
 
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
     """Return the doubts about a run. Its newest model, which ``details`` describe, counts once the run has ended."""
+    if view.started is None:
+        return ()
     last = view.newest_evaluation if view.finished else None
-    return model_doubts(view.started, last, details) if view.started else ()
+    return model_doubts(view.started, last, details) + doubts_of_users(view.real_users.values())
 
 
 def model_doubts(
@@ -47,7 +50,9 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     is_falling = last.updated.accuracy != 1 and losses[-1] > 0 and losses == sorted(losses, reverse=True)
     if is_falling and (fall := 1 - losses[-1] / losses[0]) > FALLING_LOSS:
         return f"the loss still fell by {fall:.0%} in the last 3 rounds; to learn more, try {longer}"
-    if len(doubts) > len(view.started.findings):
+    about_data = {*view.started.findings, *doubts_of_users(view.real_users.values())}
+    only_guesses = not about_data.issuperset(doubts)
+    if only_guesses:
         if (view.started.partition or "").startswith("by-user"):
             return (
                 "users with few examples or a single class may pull the model apart; to see what it can learn from "

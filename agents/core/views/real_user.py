@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from fedbus.agents.core.schemas.events import UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.measures import Measure
-from fedbus.agents.core.schemas.real_users import PROBLEMS
+from fedbus.agents.core.schemas.real_users import DOUBTS, PROBLEMS, Doubt
 from fedbus.agents.core.schemas.results import Score
 
 
@@ -19,6 +20,7 @@ class RealUserView:
         examples, held_out: the numbers of its training and held-out examples, once it has reported them.
         evaluations: its answer to each round's model. The base model counts as round 0.
         excused: why a round went on without its update, by round.
+        doubts: those of all its answers, because a repair does not change the earlier rounds.
     """
 
     user: str
@@ -27,6 +29,9 @@ class RealUserView:
     held_out: int | None = None
     evaluations: dict[int, UserEvaluated] = field(default_factory=dict)
     excused: dict[int, str] = field(default_factory=dict)
+    doubts: set[Doubt] = field(default_factory=set)
+    _announced: int | None = None
+    """The number of training examples in its latest answer without a problem."""
 
     def fold(self, data: UserJoined | UserEvaluated) -> None:
         """Apply an event of this user."""
@@ -34,8 +39,14 @@ class RealUserView:
             self.held_out = self.evaluations.setdefault(data.round, data).examples or self.held_out
             return
         self.joined = data
-        if not data.problem:
-            self.examples, self.held_out = data.examples, data.held_out
+        if data.problem:
+            return
+        self.doubts.update(data.doubts)
+        # A site of an earlier version sends no doubts, but its number of examples shows most changes.
+        if data.examples is not None and self._announced not in (None, data.examples):
+            self.doubts.add("changed_data")
+        self._announced = self.examples = data.examples
+        self.held_out = data.held_out
 
     @property
     def problem(self) -> str:
@@ -64,3 +75,8 @@ class RealUserView:
         if not (values and measure.is_criterion):
             return max(values, default=None)
         return (max if measure.is_more_better else min)(values, key=values.__getitem__)
+
+
+def doubts_of_users(users: Iterable[RealUserView]) -> tuple[str, ...]:
+    """Return a sentence for each doubt of each user, such as "lyon: its data have changed during the run"."""
+    return tuple(f"{user.user}: {text}" for user in users for code, text in DOUBTS.items() if code in user.doubts)

@@ -8,18 +8,29 @@ from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     RunStarted,
+    UserJoined,
 )
 from fedbus.agents.core.views.doubts import model_doubts
+from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.subjects import filter_of
 
 
 async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:
-    """Return ``model_doubts`` for a round. The details of its evaluation may have expired."""
+    """Return ``model_doubts`` for a round, and the sites' doubts. The details of its evaluation may have expired."""
     stored = await bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number)))
     evaluation, details = data if stored and isinstance(data := stored.event.data, ModelEvaluated) else None, None
     if evaluation and evaluation.details:
         with suppress(FedbusError, ValueError):
             details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
-    return model_doubts(started, evaluation, details)
+    sites = [await _latest_answer(bus, started.run, site) for site in started.config.sites]
+    return model_doubts(started, evaluation, details) + doubts_of_users(sites)
+
+
+async def _latest_answer(bus: EventBus, run: str, site: str) -> RealUserView:
+    view = RealUserView(site)
+    stored = await bus.find(filter_of(UserJoined, run=run, user=site))
+    if stored and isinstance(stored.event.data, UserJoined):
+        view.fold(stored.event.data)
+    return view

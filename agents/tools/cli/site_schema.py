@@ -27,6 +27,7 @@ async def schema(
     """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
     # Imported here, because the other commands of sites need no reader of files.
     from fedbus.agents.tools.sites.site_data import merged_schema
+    from fedbus.data.sites.merged_label import REPAIR
     from fedbus.data.sites.schema_files import read_schema
 
     check_output(out, r'\{.*"(columns|classes)":')
@@ -48,5 +49,9 @@ async def schema(
     lines += [f"conflict: {each}" for each in conflicts[:_SHOWN_CONFLICTS]]
     if len(conflicts) > _SHOWN_CONFLICTS:
         lines.append(f"and {len(conflicts) - _SHOWN_CONFLICTS:,} more conflicts")
-    lines.append(f"next: fedbus run start --name NAME --sites all --like {out} --start-round")
+    start = f"fedbus run start --name NAME --sites all --like {out} --start-round"
+    if conflicts:
+        lines += [f"to settle a conflict: {REPAIR}", f"next, if the conflicts are harmless: {start}"]
+    else:
+        lines.append(f"next: {start}")
     typer.echo("\n".join(map(one_line, lines)))

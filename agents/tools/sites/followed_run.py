@@ -29,13 +29,15 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import RequestRefusedError, patiently
-from fedbus.agents.tools.sites.connection import SiteGateway
+from fedbus.agents.tools.sites.connection import SENT_LOG, SiteGateway
 from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
+from fedbus.agents.tools.sites.split_history import choose_split
 from fedbus.agents.tools.sites.study import describe_study
 from fedbus.artifacts.code_manifest import parse_manifest
+from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.problems import describe_error
@@ -177,9 +179,10 @@ class FollowedRun:
             raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
         dataset = self._document(RunDataset, started.dataset)
         manifest = parse_manifest(started.config.kind, self._file_of(started.artifacts).read_bytes())
+        split_file = choose_split(site.folder / SENT_LOG, self._work, started, manifest.files[TRAINABLE].sha256)
         is_new = not self._work.exists()
         self._work.mkdir(mode=0o700, parents=True, exist_ok=True)
-        run = SiteRun(site.name, started, dataset, manifest, self._work, self._file_of, self._check)
+        run = SiteRun(site.name, started, dataset, manifest, self._work, self._file_of, self._check, split_file)
         try:
             return Participant(site.setup, run, site.open_learner(site.setup, run))
         except Exception:

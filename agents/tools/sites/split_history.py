@@ -7,7 +7,7 @@ A run in that log without a record was joined by an earlier version, which divid
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
@@ -37,13 +37,21 @@ class _Scored(NamedTuple):
     time: datetime
 
 
-def choose_split(sent_log: Path, work: Path, started: RunStarted) -> Path:
-    """Return the file that records a run's split. Call it before the run's work folder is made."""
+def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str) -> Path:
+    """Return the file that records a run's split. Call it before the run's work folder is made.
+
+    ``untrained`` is the SHA-256 of the parameters with which the run's model was built.
+    """
     path = sent_log.parent / SPLITS / f"{work.name.lstrip('.')}.json"
     if path.exists():
         return path
-    # Only an earlier version makes a work folder without a record.
-    split = Split(by_position=True) if work.exists() else _inherited_split(sent_log, started)
+    if work.exists():
+        # Only an earlier version makes a work folder without a record.
+        split = Split(by_position=True)
+    elif origin := _origin([*_scored_models(sent_log)], started, untrained):
+        split = _split_of(origin, path.parent)
+    else:
+        split = Split()
     # The log has whole seconds.
     record = _Record(run=started.run, since=datetime.now(UTC).replace(microsecond=0), split=split)
     path.parent.mkdir(mode=0o700, exist_ok=True)
@@ -66,18 +74,22 @@ def _read(path: Path) -> _Record:
     return _Record.model_validate_json(path.read_bytes())
 
 
-def _inherited_split(sent_log: Path, started: RunStarted) -> Split:
-    """Return the split of the run that has trained this run's first model, or a new one if there is none."""
-    scored = [*_scored_models(sent_log)]
+def _origin(scored: Sequence[_Scored], started: RunStarted, untrained: str) -> _Scored | None:
+    """Return an entry of the run that has trained this run's first model, if the site has taken part in that."""
+    base = started.base_model.sha256
     # Round 0 does not count, because unrelated runs begin with the same untrained model.
-    origins = [entry for entry in scored if entry.round and entry.model == started.base_model.sha256]
-    if not origins and started.forked_from is not None:
-        # The site may have been away when that model was scored.
-        origins = [entry for entry in scored if entry.run == started.forked_from.run]
-    if not origins:
-        return Split()
-    origin = origins[-1]
-    records = [_read(path) for path in (sent_log.parent / SPLITS).glob("*.json")]
+    entries = [entry for entry in scored if entry.round and entry.model == base]
+    # The site has not scored that model if it was away then, or if the run was cancelled.
+    if not entries and started.forked_from is not None:
+        entries = [entry for entry in scored if entry.run == started.forked_from.run]
+    if not entries and base != untrained:
+        entries = [entry for entry in scored if entry.model == untrained]
+    return entries[-1] if entries else None
+
+
+def _split_of(origin: _Scored, folder: Path) -> Split:
+    """Return the split with which the site has scored a model. Several runs can have had the same name."""
+    records = [_read(path) for path in folder.glob("*.json")]
     records = sorted((record for record in records if record.run == origin.run), key=lambda record: record.since)
     if earlier := [record for record in records if record.since <= origin.time]:
         return earlier[-1].split
