@@ -8,6 +8,10 @@ export interface RealUser {
   readonly user: string;
   /** Its latest answer to the run. */
   joined: UserJoined | null;
+  /** The number of training examples in its latest answer without a problem. */
+  announced: number | null;
+  /** The doubts of all its answers, because a repair does not change the earlier rounds. */
+  readonly doubts: Set<string>;
   /** By round. Round 0 is the base model. */
   readonly evaluations: Map<number, UserEvaluated>;
 }

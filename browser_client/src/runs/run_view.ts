@@ -10,6 +10,7 @@ import { RunCost } from './cost';
 import type { KnownEvent, RoundEvent } from './entry';
 import { beginPrivacy, joinHelper, type Protection } from './privacy';
 import type { RealUser } from './real_users';
+import { joinUser, newRealUser } from './site_answers';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { RoundRouter } from './router';
 import { VisitorsView } from './visitors';
@@ -173,7 +174,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       if (config.asynchronous) view.router = new RoundRouter(config.rounds, config.asynchronous.max_staleness);
       view.has = contentsOf(event.data);
       if (view.has.visitors) view.visitors = new VisitorsView(event.data, view.has);
-      for (const user of config.sites) view.real_users.set(user, { user, joined: null, evaluations: new Map() });
+      for (const user of config.sites) view.real_users.set(user, newRealUser(user));
       beginPrivacy(view, event.data);
       break;
     }
@@ -191,7 +192,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
     }
     case 'fedbus.user.joined': {
       const user = view.real_users.get(event.data.user);
-      if (user !== undefined) user.joined = event.data;
+      if (user !== undefined) joinUser(user, event.data);
       break;
     }
     case 'fedbus.user.evaluated':

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { stateOf, statusText } from '../../src/dashboard/format';
 import { metricBy, reportedCriteria, scoreText, toneOf } from '../../src/dashboard/metric';
 import { bestRound } from '../../src/runs/best';
+import { doubtsOfUsers } from '../../src/runs/site_answers';
 import { awaitedUsers, problemOf, userCurves } from '../../src/runs/real_users';
 import { rejectedTasks } from '../../src/runs/round_view';
 import { currentRound, newRunView } from '../../src/runs/run_view';
@@ -112,4 +113,15 @@ test.each([
     add('model.evaluated', { round, images: 60, base: scores[0], updated, users: SITES, best_by });
   });
   expect(bestRound(view)?.round).toBe(2);
+});
+
+test('the doubts of a site outlast its next answer, and another number of examples is a change', () => {
+  const { view, add } = started();
+  add('user.joined', { user: 'lyon', examples: 800, doubts: ['persons'] });
+  add('user.joined', { user: 'lyon', attempt: 2, examples: 799 });
+  add('user.joined', { user: 'bern', examples: 50 });
+  expect(doubtsOfUsers(view.real_users.values())).toEqual([
+    expect.stringMatching(/^lyon: its data have changed/),
+    expect.stringMatching(/^lyon: the same persons/),
+  ]);
 });

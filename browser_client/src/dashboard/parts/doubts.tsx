@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { keptRounds, type ScoredRound } from '../../runs/best';
 import { measuredClasses, sum } from '../../runs/class_measures';
 import type { ClassResults } from '../../runs/details';
+import { doubtsOfUsers } from '../../runs/site_answers';
 import { BETTER_RECALL, USEFUL_AUC } from '../../schemas/generated/results';
 import { runStartOf } from '../context';
 import { percent } from '../format';
@@ -14,7 +15,9 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
   const last = keptRounds(view).at(-1);
   const guess = view.finished_at !== null && last?.round ? unbeatenGuess(last.score, details) : '';
   const first = guess === '' ? [] : [`the model of round ${last!.round} is no better than always guessing ${guess}`];
-  return [...first, ...(runStartOf(run)?.findings ?? [])].map((text) => <Warning key={text} text={text} />);
+  const findings = runStartOf(run)?.findings ?? [];
+  const ofSites = doubtsOfUsers(view.real_users.values());
+  return [...first, ...findings, ...ofSites].map((text) => <Warning key={text} text={text} />);
 }
 
 export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null): string {
