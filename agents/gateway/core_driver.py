@@ -35,6 +35,7 @@ from fedbus.agents.gateway.spool import Spool
 from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, in_heartbeats
 from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.start_position import find_start_position
+from fedbus.agents.runtime.storage import needing_space
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.crash_points import crash_point
@@ -162,6 +163,7 @@ class CoreDriver:
             opening.enter_context(in_heartbeats(CLIENTS, lambda: len(self.core.clients)))
             opening.enter_context(in_heartbeats(OUTDATED, lambda: len(self.core.presence.outdated)))
             opening.enter_context(in_heartbeats(LEFT_OUT, self.core.left_out))
+            opening.enter_context(needing_space(self._spool.directory))
             self._stack = opening.pop_all()
         return self
 

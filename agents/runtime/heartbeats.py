@@ -12,6 +12,8 @@ OUTDATED = "outdated clients"
 """Key of the number of clients that a gateway refused because of their older version."""
 LEFT_OUT = "left out of"
 """Start of the keys of a gateway's numbers of clients that get no task of a run. A space and the run's name follow."""
+STORAGE = "storage"
+"""Key of the reason why an agent cannot store anything. It is missing while the agent can."""
 DELAY = "delay"
 """Start of the keys under which a labeller reports why it waits for its API.
 

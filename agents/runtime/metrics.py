@@ -21,6 +21,7 @@ from starlette.types import ASGIApp
 
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue
 from fedbus.agents.runtime.settings import MetricsSettings
+from fedbus.agents.runtime.storage import storage_problem
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.workers.consumer import Measured
@@ -50,13 +51,15 @@ class Telemetry:
         self._cached: tuple[float, Measured] | None = None
 
     def is_ready(self) -> bool:
-        """Return whether the agent is connected and has read all events that existed at its start."""
+        """Return whether the agent is connected, can store, and has read all events that existed at its start."""
         return not self.why_not_ready()
 
     def why_not_ready(self) -> str:
         """Return the reason why the agent is not ready, or an empty string."""
         if self.bus is None or not self.bus.statistics().connected:
             return "no broker"
+        if problem := storage_problem(self.bus):
+            return problem
         return "" if all(source.is_ready() for source in self._sources) else "the stream is still being read"
 
     async def exposition(self) -> bytes:

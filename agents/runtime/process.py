@@ -21,9 +21,10 @@ from typing import NoReturn
 from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.agents.runtime.connection import BrokerDiscovery
 from fedbus.agents.runtime.crash_points import check_crash_points
-from fedbus.agents.runtime.heartbeats import heartbeat_values
+from fedbus.agents.runtime.heartbeats import STORAGE, heartbeat_values
 from fedbus.agents.runtime.metric_values import collect_sources
 from fedbus.agents.runtime.settings import MetricsSettings, ProcessSettings, warn_of_misspelled, wrong_setting
+from fedbus.agents.runtime.storage import storage_problem
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
@@ -167,6 +168,8 @@ async def _send_heartbeats(bus: Bus, role: str) -> None:
         now, statistics = datetime.now(UTC), bus.statistics()
         state: dict[str, int | float | str] = {"published": statistics.published, "losses": statistics.losses}
         state |= heartbeat_values()
+        if problem := storage_problem(bus):
+            state[STORAGE] = problem
         uptime_s = time.monotonic() - started
         await bus.publish_live(Heartbeat(role=role, id=process, time=now, uptime_s=uptime_s, state=state))
         await asyncio.sleep(HEARTBEAT_S)

@@ -16,7 +16,7 @@ from typing import Any, Protocol, TypeVar
 import nats.errors
 import nats.js.errors
 from nats.js import JetStreamContext
-from nats.js.api import RawStreamMsg, StreamInfo
+from nats.js.api import PubAck, RawStreamMsg, StreamInfo
 
 from fedbus.bus.broker.connect import UPGRADE_HINT, BrokerLocator, Connector, check_server_version, is_same_stream
 from fedbus.bus.broker.nats_client import (
@@ -34,6 +34,7 @@ from fedbus.bus.broker.nats_client import (
 )
 from fedbus.bus.broker.permissions import is_own_inbox, outdated_error, should_allow
 from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.broker.stalled_writes import StalledWrites
 from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
@@ -82,6 +83,7 @@ class BrokerConnection:
         inboxes: receives replies that consist of several messages.
         losses: how often the connection was lost. Requests that were sent before a loss get no reply.
         retries: how often a request was repeated.
+        stalled_writes: the writes that fail although the broker is connected.
         user: user name of the login, which is the role; ``None`` without one.
         newest: the highest sequence of an event that ``Bus.follow`` has read through this connection.
         unreadable: sequences of events that no broker could return, because the store is damaged.
@@ -96,6 +98,7 @@ class BrokerConnection:
         self.inboxes = Inboxes(self.nc)
         self.losses = 0
         self.retries = 0
+        self.stalled_writes = StalledWrites()
         self.user = self._locator.settings.user
         self.newest = 0
         self.unreadable: set[int] = set()
@@ -343,12 +346,15 @@ class BrokerConnection:
         Returns:
             The new sequence, or ``None`` if the condition does not hold. Nothing was written then.
         """
+
+        async def attempt(count_as_failing: Callable[[], object]) -> PubAck:
+            count_as_failing()
+            conditions = if_last_header(replaces) | (headers or {})
+            return await self.js.publish(subject, body, stream=stream, headers=conditions)
+
         try:
-            ack = await self.persist(
-                lambda: self.js.publish(
-                    subject, body, stream=stream, headers=if_last_header(replaces) | (headers or {})
-                )
-            )
+            with self.stalled_writes.writing() as count_as_failing:
+                ack = await self.persist(partial(attempt, count_as_failing))
         except nats.js.errors.APIError as error:
             if error.err_code != WRONG_LAST_SEQUENCE:
                 raise
@@ -403,6 +409,7 @@ class BrokerConnection:
         get_info = partial(self.stream_info, EVENT_STREAM, resuming=True)
         if self._stream_created is None or await is_same_stream(get_info, self._stream_created, self.newest):
             log.warning("reconnected to the broker")
+            self.stalled_writes.forget()
             self._locator.reconnected()
             self._up.set()
             self._wake_all()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import logging
 import os
 import re
 import secrets
@@ -19,13 +20,16 @@ from typing import BinaryIO
 
 from pydantic import SecretStr
 
+from fedbus.bus.broker.full_disk import storage_limit, until_restart_helps
 from fedbus.bus.broker.leaf import DOMAIN, hub_config, site_config
 from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import ServerStartError, StoreLockedError, listen_error
 from fedbus.bus.process.children import die_with_parent
+from fedbus.bus.process.disks import is_full, until_room
 from fedbus.bus.process.files import remove_half_written, try_lock, write_private
 from fedbus.bus.process.installation import install_command
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import OPERATOR
 
 START_TIMEOUT_S = 20.0
@@ -36,6 +40,7 @@ LOCK_S = 0.5
 """Seconds to wait for a locked store, because the broker of a killed process may still be stopping."""
 _POLL_S = 0.02
 """Seconds between checks whether the store is unlocked or the broker is ready."""
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -71,6 +76,61 @@ class Member:
         return f"cluster: {json.dumps(block)}\n"
 
 
+class _BrokerProcess:
+    """The nats-server of a locked store.
+
+    Args:
+        write_config: writes the config for a port, and returns its path.
+    """
+
+    process: asyncio.subprocess.Process
+
+    def __init__(self, store: Path, lock: int, port: int, write_config: Callable[[int], Path]) -> None:
+        self._store = store
+        self._lock = lock
+        self._write_config = write_config
+        self._is_restarting = False
+        self.port = port
+
+    async def start(self) -> None:
+        """Start the broker, on the port that it had before, and wait until it accepts clients."""
+        config = self._write_config(self.port)
+        self.process = await _start(self._store, config, self._lock, _open_stderr(self._store))
+        try:
+            self.port = await _wait_until_ready(self.process, self._store)
+        except BaseException:
+            await _stop(self.process)
+            raise
+
+    async def supervise(self) -> int:
+        """Restart the broker after each full disk, and return its exit code if it ends for another reason."""
+        while True:
+            async with background(self._stop_when_restart_helps()):
+                code = await self.process.wait()
+                if not (self._is_restarting or is_full(self._store)):
+                    return code
+            await self._restart()
+
+    async def _stop_when_restart_helps(self) -> None:
+        await until_restart_helps(self._store, _log_of(self._store))
+        self._is_restarting = True
+        await _stop(self.process)
+
+    async def _restart(self) -> None:
+        while True:
+            await until_room(self._store)
+            log.warning("the disk has free space again; restarting the broker")
+            try:
+                await self.start()
+            except (OSError, ServerStartError):
+                # The disk can fill up again at any moment.
+                if not is_full(self._store):
+                    raise
+            else:
+                self._is_restarting = False
+                return
+
+
 @dataclass(frozen=True)
 class EmbeddedServer:
     """A running broker. ``store`` contains its data, config, secrets and log.
@@ -83,7 +143,12 @@ class EmbeddedServer:
     token: str
     passwords: Mapping[str, str]
     store: Path
-    process: asyncio.subprocess.Process
+    _broker: _BrokerProcess
+
+    @property
+    def process(self) -> asyncio.subprocess.Process:
+        """The broker's current process."""
+        return self._broker.process
 
     @property
     def url(self) -> str:
@@ -107,8 +172,12 @@ class EmbeddedServer:
         return BusSettings(url=self.url, token=SecretStr(self.token))
 
     async def wait(self) -> int:
-        """Wait until the broker has ended, and return its exit code."""
-        return await self.process.wait()
+        """Wait until the broker has ended, and return its exit code. Meanwhile, restart it after a full disk.
+
+        Raises:
+            ServerStartError: such a restart has failed.
+        """
+        return await self._broker.supervise()
 
 
 @contextlib.asynccontextmanager
@@ -152,16 +221,22 @@ async def embedded_server(
         # JSON strings are also valid in nats-server's config format.
         blocks = authorization(passwords) if passwords else f"authorization {{ token: {json.dumps(token)} }}\n"
         blocks += (member.config(host) if member else "") + (hub_config(*sites) if sites else "")
-        blocks += site_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if sites else "")
-        config = _write_config(
-            store, host, port, blocks, member.name if member else f"site-{secrets.token_hex(4)}" if hubs else "fedbus"
-        )
-        process = await _start(store, config, lock, _open_stderr(store))
+        name = "fedbus"
+        if member:
+            name = member.name
+        elif hubs:
+            name = f"site-{secrets.token_hex(4)}"
+
+        def write_config(port: int) -> Path:
+            storage = site_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if sites else "")
+            return _write_config(store, host, port, blocks + storage, name)
+
+        broker = _BrokerProcess(store, lock, port, write_config)
+        await broker.start()
         try:
-            actual_port = await _wait_until_ready(process, store)
-            yield EmbeddedServer(host, actual_port, token, passwords or {}, store, process)
+            yield EmbeddedServer(host, broker.port, token, passwords or {}, store, broker)
         finally:
-            await _stop(process)
+            await _stop(broker.process)
 
 
 def find_nats_server() -> str:
@@ -243,7 +318,11 @@ logfile_max_num: 2
 
 
 def _jetstream_config(store: Path, *, domain: str) -> str:
-    block = {"store_dir": str(store.resolve()), "sync_interval": "always", **({"domain": domain} if domain else {})}
+    block: dict[str, str | int] = {"store_dir": str(store.resolve()), "sync_interval": "always"}
+    if (limit := storage_limit(store)) is not None:
+        block["max_file_store"] = limit
+    if domain:
+        block["domain"] = domain
     return f"jetstream: {json.dumps(block)}\n"
 
 
@@ -303,9 +382,9 @@ def _address(ports: Path) -> tuple[str, int]:
 
 def _describe_unrestored(store: Path) -> str:
     """Name the streams that the broker is still restoring, for a message. With damaged files it may never finish."""
-    log = _log_of(store).read_text(errors="replace") if _log_of(store).exists() else ""
-    begun = re.findall(r"Starting restore for stream '\S+ > (\S+)'", log)
-    done = re.findall(r"Restored .* messages for stream '\S+ > (\S+)'", log)
+    text = _log_of(store).read_text(errors="replace") if _log_of(store).exists() else ""
+    begun = re.findall(r"Starting restore for stream '\S+ > (\S+)'", text)
+    done = re.findall(r"Restored .* messages for stream '\S+ > (\S+)'", text)
     left = [name for name in begun if name not in done]
     return f": it is still restoring {', '.join(left)}, whose files may be damaged" if left else ""
 

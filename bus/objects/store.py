@@ -205,6 +205,10 @@ class ObjectStore(ObjectReader):
         return len(old)
 
     async def _put(self, ref: Ref, chunks: Chunks) -> None:
+        with self.bucket.connection.stalled_writes.writing() as count_as_failing:
+            await self._put_until_stored(ref, chunks, count_as_failing)
+
+    async def _put_until_stored(self, ref: Ref, chunks: Chunks, count_as_failing: Callable[[], object]) -> None:
         pause = _FIRST_PAUSE_S
         while True:
             existing, replaces = await self.bucket.find(ref.name)
@@ -233,6 +237,7 @@ class ObjectStore(ObjectReader):
                 # A broker with a full disk replies that its service is unavailable.
                 if isinstance(error, APIError) and not is_outage(error):
                     raise
+                count_as_failing()
                 log.warning("repeating the upload of %s: %s", ref.name, str(error) or "no reply")
                 await asyncio.sleep(pause)
                 pause = min(_LAST_PAUSE_S, 2 * pause)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 import nats.errors
 from nats.js.api import RawStreamMsg
@@ -143,7 +144,8 @@ class Publisher:
         raise conflict_error(item.subject, sequence)
 
     async def _write(self, item: _Outgoing, expected: int) -> PublishAck:
-        async def attempt() -> PublishAck:
+        async def attempt(count_as_failing: Callable[[], object]) -> PublishAck:
+            count_as_failing()
             future = await self._pipeline.send(item.subject, item.body, _conditions(item.event, expected))
             try:
                 await asyncio.wait([future], timeout=ANSWER_S)
@@ -153,7 +155,8 @@ class Publisher:
                 raise nats.errors.TimeoutError
             return future.result()
 
-        return await self._connection.persist(attempt)
+        with self._connection.stalled_writes.writing() as count_as_failing:
+            return await self._connection.persist(partial(attempt, count_as_failing))
 
 
 async def find_event(connection: BrokerConnection, subject: str) -> tuple[Stored | None, int]:

@@ -68,7 +68,12 @@ class Federation:
     @classmethod
     async def of(cls, shell: Shell, *names: str) -> Federation:
         """Start the coordinator, invite the sites, and write their tables and ``study.py``."""
-        federation = cls(shell, await shell.start("up", "--port", "0", "--nats-port", "0"))
+        return await cls.around(shell, await shell.start("up", "--port", "0", "--nats-port", "0"), *names)
+
+    @classmethod
+    async def around(cls, shell: Shell, up: Running, *names: str) -> Federation:
+        """Do as ``of`` does, with a coordinator that is starting already."""
+        federation = cls(shell, up)
         await federation.up.says("Start a run")
         await federation.invite(*names)
         federation._watcher = (await shell.run("token", "create", "--role", "watch")).split()[0]

@@ -6,14 +6,16 @@ import asyncio
 import contextlib
 import re
 import shutil
+import sys
 from collections.abc import AsyncIterator
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateRejected, UserEvaluated, UserJoined
 from tests.commands.conftest import Shell
-from tests.commands.federation import Federation, only
+from tests.commands.federation import STUDY, Federation, only
 from tests.conftest import wait_for
 
 CODE = ("--code", "study.py")
@@ -153,3 +155,40 @@ async def test_a_site_logs_each_rejected_update_with_the_reason(shell: Shell) ->
     await federation.start("heart", *CODE, "--rounds", "1", "--max-update-norm", "0.0001")
     rejected = (await federation.until("heart", UpdateRejected))[-1]
     await bern.says(f"heart: the update of round 1 was rejected: {rejected.reason} (norm)")
+
+
+@pytest.mark.chaos
+@pytest.mark.timeout(300)
+async def test_a_run_names_a_full_disk_and_goes_on_when_it_has_space_again(shell: Shell) -> None:
+    folder = shell.folder
+    (folder / "disk").mkdir()
+    # The coordinator gets a small disk of its own, in a private mount namespace.
+    on_small_disk = ("unshare", "-Urm", "sh", "-c", 'mount -t tmpfs -o size=48m none disk && cd disk && exec "$@"', "-")
+    if not shutil.which("unshare") or await (await shell.start_program(*on_small_disk, "true")).ended() != 0:
+        pytest.skip("this machine does not allow a tmpfs in a private mount namespace")
+    up = await shell.start_program(*on_small_disk, sys.executable, "-m", "fedbus", "up", "--port=0", "--nats-port=0")
+    disk = Path(f"/proc/{up.process.pid}/cwd")
+    (folder / ".fedbus").symlink_to(disk / ".fedbus")
+    federation = await Federation.around(shell, up, "bern")
+    bern = await federation.join("bern", *CODE)
+
+    (folder / "large.py").write_text(STUDY.replace("np.zeros(2)", "np.zeros(100_000)"))
+    large = ("--name", "large", "--sites", "all", "--code", "large.py", "--rounds", "100")
+    starting = await shell.start("run", "start", *large, COLUMNS="300")
+    await starting.says("about 80.0 MB, but the broker's disk has room for")
+
+    (hold := folder / "hold-bern-2").touch()
+    assert "disk" not in await federation.start("heart", *CODE, "--rounds", "3")
+    await wait_for((folder / "held-bern-2").exists, within_s=60)
+    with pytest.raises(OSError, match="No space left"):
+        (disk / "filler").write_bytes(bytes(48 << 20))
+    hold.unlink()
+    async with federation.http() as http:
+        unready = await http.get("/readyz")
+        assert (unready.status_code, "is full" in unready.text) == (503, True)
+        await (await shell.start("watch", "heart", COLUMNS="300")).says(".fedbus/spool is full; the run goes on")
+        (disk / "filler").unlink()
+        events = await federation.until("heart")
+        assert (await http.get("/readyz")).status_code == 200
+    assert [each.updates for each in only(ModelPublished, events)] == [1, 1, 1]
+    await bern.says("heart: the model of round 3 is in")

@@ -17,6 +17,7 @@ from fedbus.agents.runtime.run_control.code_notices import code_notices
 from fedbus.agents.runtime.run_control.data_notices import DataNotice, data_notices, stored_data_notices
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources
+from fedbus.agents.runtime.run_control.storage_notices import storage_notices
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import FedbusError
@@ -52,6 +53,8 @@ async def start_notices(
     check_protected_start(config, parameters, has_sites=has_sites, max_upload=max_upload)
     if manifest:
         notices += [DataNotice(text, True) for text in statistics_warnings(config, manifest)]
+    if not is_simulated:
+        notices += storage_notices(config, parameters, objects)
     return notices + protection_notices(config, parameters, is_simulated=is_simulated, earlier=file.earlier)
 
 

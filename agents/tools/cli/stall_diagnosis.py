@@ -1,4 +1,4 @@
-"""Find out why a run does not advance: a missing agent, helper or client, delayed labels, or no first round.
+"""Find out why a run does not advance: a missing agent, helper or client, a full disk, late labels or no round.
 
 ``StallDiagnosis`` examines one run, ``report_stalled_runs`` all open runs of ``fedbus up``, and ``StartedClients`` the
 logs of the clients that a command has started.
@@ -26,7 +26,7 @@ from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.address import TRYING_AGAIN
-from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, delays_in
+from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, STORAGE, delays_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, site_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.run_control.site_lookup import site_states
@@ -68,6 +68,7 @@ NO_WILLING_CLIENT_LINE = (
     "every connected client has refused this run, which does not mask updates, or has a token for another run; "
     "start a run with --protect, or another client: fedbus client --native 1"
 )
+FREE_SPACE = "the run goes on once there is free space (restart your own nats-server then, if you use one)"
 OPEN_RUNS_POLL_S = 1.0
 """Seconds between two checks whether the runs advance."""
 MAX_RUNS = 10
@@ -153,6 +154,11 @@ class Heartbeats:
         """Return the sum of a number in the heartbeats of the gateways, such as ``OUTDATED``."""
         counts = [beat.state.get(key) for beat in self.present() if beat.role == GATEWAY]
         return sum(count for count in counts if isinstance(count, int))
+
+    def storage_problems(self) -> list[str]:
+        """Return why agents cannot store anything, one reason a line."""
+        problems = {str(beat.state[STORAGE]) for beat in self.present() if STORAGE in beat.state}
+        return [f"{problem}; {FREE_SPACE}" for problem in sorted(problems)]
 
     def delays(self, run: str | None = None) -> list[str]:
         """Return why labelling does not advance, one reason a line: for all runs, or only for ``run``."""
@@ -259,6 +265,9 @@ class StallDiagnosis:
 
     async def missing(self) -> list[str]:
         """Return what the run is waiting for, a line for each agent or reason, with a command if one helps."""
+        # Without storage, no answer of a site or client gets through, and they would seem to be missing.
+        if problems := self.heartbeats.storage_problems():
+            return problems
         if _waits_for_its_first_round(self.view):
             return [f"no round was started; start the first: fedbus round start {self.view.run}"]
         roles = dict.fromkeys((*awaited(self.view), *[GATEWAY] * bool(self.view.awaited_users)))
@@ -298,15 +307,16 @@ class StallDiagnosis:
     async def report_when_quiet(self, report: Callable[[Sequence[str]], None]) -> None:
         """Report what is missing while the run does not advance, and an empty list once it does, until cancelled."""
         next_report: float | None = None
-        is_delayed = False
+        signs = (False, False)
         while True:
             await asyncio.sleep(POLL_S)
-            was_delayed, is_delayed = is_delayed, bool(self.heartbeats.delays(self.view.run))
+            signs_before = signs
+            signs = (bool(self.heartbeats.delays(self.view.run)), bool(self.heartbeats.storage_problems()))
             if self.quiet_s() < QUIET_S:
                 if next_report is not None:
                     report(())
                 next_report = None
-            elif next_report is None or time.monotonic() >= next_report or is_delayed != was_delayed:
+            elif next_report is None or time.monotonic() >= next_report or signs != signs_before:
                 report(await self.missing())
                 next_report = time.monotonic() + REPORT_S
 
@@ -405,7 +415,9 @@ class _StalledRuns:
             lines = [*self._delays(), *missing]
             for line in lines:
                 if line not in reported:
-                    report(line)
+                    # The output of `fedbus up` can be a file on the disk that is full.
+                    with contextlib.suppress(OSError):
+                        report(line)
             reported = set(lines)
 
     def _delays(self) -> list[str]:

@@ -24,6 +24,7 @@ from fedbus.agents.tools.system.fork_server import LaunchRequest
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.children import die_with_parent
+from fedbus.bus.process.disks import is_full, until_room
 from fedbus.bus.process.tasks import background, raise_first
 
 log = logging.getLogger(__name__)
@@ -133,8 +134,13 @@ class Supervisor:
                 code = await self._run_once(command)
             finally:
                 recovery.cancel()
-            quick_exits = quick_exits + 1 if time.monotonic() - started_at < QUICK_S else 1
             self.restarts[command.name] = self.restarts.get(command.name, 0) + 1
+            if is_full(command.log_path.parent):
+                # The process is not at fault, and would only exit again.
+                log.warning("%s exited with code %s; restarting it once the disk has free space", command.name, code)
+                await until_room(command.log_path.parent)
+                continue
+            quick_exits = quick_exits + 1 if time.monotonic() - started_at < QUICK_S else 1
             if quick_exits >= MAX_QUICK_EXITS:
                 self._fail(
                     command,
