@@ -114,7 +114,12 @@ class BuildOptions:
     ] = 0.03
     weight_decay: Annotated[
         float,
-        BuildFlag("Decoupled weight decay. Each step multiplies parameters by 1 - learning rate * decay.", least=0),
+        BuildFlag(
+            "Decoupled weight decay. Each step multiplies parameters by 1 - learning rate * decay. Default: 0, or what "
+            "suits a suggested model with its own optimizer.",
+            least=0,
+            suggested=True,
+        ),
     ] = 0.0
     clip_norm: Annotated[float | None, BuildFlag("Clip the gradient to this L2 norm. Default: no clipping.")] = None
     proximal: Annotated[

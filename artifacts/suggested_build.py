@@ -11,7 +11,9 @@ from fedbus.artifacts.progress import Stage
 from fedbus.data.sites.schema_files import described_by
 
 
-def build_suggested(dataset: Path, out: Path, *, stage: Stage, command: str = "") -> ArtifactManifest:
+def build_suggested(
+    dataset: Path, out: Path, *, stage: Stage, command: str = "", for_code: bool = False
+) -> ArtifactManifest:
     """Write the artifacts of the suggested model for a dataset into the folder `out`, and return their manifest.
 
     Args:
@@ -19,6 +21,7 @@ def build_suggested(dataset: Path, out: Path, *, stage: Stage, command: str = ""
         out: target folder, which is created if necessary. An earlier build in it is replaced.
         stage: called with a short text before each slow part of the build, to show progress.
         command: what the manifest records in place of `build_command`.
+        for_code: whether own code trains the model; see `suggest_model`.
 
     Raises:
         DatasetError: the dataset is missing or damaged.
@@ -30,7 +33,7 @@ def build_suggested(dataset: Path, out: Path, *, stage: Stage, command: str = ""
         from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
         raise missing_package_error(error) from error
-    model = suggest_model(manifest)
+    model = suggest_model(manifest, for_code=for_code)
     return build_artifacts(model, model.options, out, command=command or build_command(dataset, out), stage=stage)
 
 

@@ -38,6 +38,7 @@ def describe_info(manifest: ArtifactManifest, scaling: Scaling | None) -> str:
         lines.append("The weights take (value - mean) / deviation, with the numbers in `scaling`.")
     if LAYERS_KEY in manifest.base:
         lines.append(f"`{LAYERS_KEY}` lists the modules of the `torch.nn.Sequential` to which the weights belong.")
+        lines.append("A module of fedbus's own shows its result for one example `x` as a Python expression.")
     lines.append(
         "`trained` has the name, the shape and the offset of each trained tensor among the raw float32 values."
     )

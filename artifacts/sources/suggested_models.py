@@ -10,22 +10,30 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import LAYERS_KEY, SUGGESTED_KEY
+from fedbus.artifacts.manifest import LAYERS_KEY, STEP, SUGGESTED_KEY
 from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
+from fedbus.artifacts.sources.table_network import TableFeatures, TableNetwork, number_positions
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.image_format import sides
 from fedbus.data.tables.columns import width_of
-from fedbus.data.tables.schema import CategoryColumn
+from fedbus.data.tables.schema import CategoryColumn, TableSchema
 from fedbus.data.tokens import BYTES
 from fedbus.data.wording import OTHER_DATA
 
 HIDDEN_WIDTH = 128
-"""Width of the hidden layer of a model of vectors."""
+"""Width of the hidden layer of a plain perceptron."""
 MANY_NUMBERS = 100
-"""Numbers in a vector above which the learning rate is lower. AdamW moves each weight by about the rate in its first
-steps. For correlated numbers, such as those of a time series, these moves add up, and the loss diverges."""
+"""Numbers in a vector above which the learning rate is lower, and a table gets no bins. AdamW moves each weight by
+about the rate in its first steps. For correlated numbers, such as those of a time series, these moves add up, and the
+loss diverges."""
+RATE_FOR_MANY_NUMBERS = 0.005
+TABLE_RATE = 0.015
+"""Learning rate for a table. Users with 20 rows learn too slowly with less, and sites with thousands are unstable with
+much more."""
+TABLE_DECAY = 0.3
+"""Weight decay for a table. Without it, a site that takes hundreds of steps in a round fits the noise in its rows."""
 BUCKETS = 8192
 """Number of different hashes of token sequences. Half as many are hardly worse, twice as many not better."""
 
@@ -112,13 +120,16 @@ class TokenSequences(nn.Module):
         return logits
 
 
-def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> Suggestion:
+def suggest_model(dataset: DatasetManifest, *, seed: int = 0, for_code: bool = False) -> Suggestion:
     """Return a model for the examples and labels of a dataset, with random weights that depend only on `seed`.
+
+    With `for_code`, a table gets a plain perceptron, because own code has to compute the model's layers itself.
 
     Raises:
         ExportError: the dataset has windows for a language model, or it has quantities for other data than vectors.
     """
     quantity = quantity_of(dataset)
+    outputs = 1 if quantity else len(dataset.classes)
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(seed)
         if dataset.image is not None:
@@ -132,10 +143,12 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> Suggestion:
             )
         elif dataset.tokens is not None:
             model = _text_model(dataset, dataset.tokens)
+        elif dataset.table is not None and not for_code:
+            model = _table_model(dataset, dataset.table, outputs)
         else:
             values = dataset.values or 0
             model = Suggestion(
-                Perceptron(values, 1 if quantity else len(dataset.classes)),
+                Perceptron(values, outputs),
                 Vectors(values),
                 options=BuildOptions("full", "adamw", learning_rate=_rate_for_vectors(dataset)),
                 reason="one hidden layer suffices for most tables",
@@ -146,11 +159,23 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0) -> Suggestion:
     return labelled
 
 
+def _table_model(dataset: DatasetManifest, table: TableSchema, outputs: int) -> Suggestion:
+    has_few_numbers = len(number_positions(table)) <= MANY_NUMBERS
+    rate = TABLE_RATE if has_few_numbers else RATE_FOR_MANY_NUMBERS
+    return Suggestion(
+        TableNetwork(TableFeatures(table, dataset.scaling, has_bins=has_few_numbers), outputs),
+        Vectors(len(table.value_names)),
+        # float16 is too coarse to tell a gap from a number near the mean, so GPUs compute in float32 too.
+        options=BuildOptions("full", "adamw", learning_rate=rate, weight_decay=TABLE_DECAY, engines=(STEP,)),
+        reason="one hidden layer suffices for most tables",
+    )
+
+
 def _rate_for_vectors(dataset: DatasetManifest) -> float:
     """Return the learning rate of a perceptron. Categories do not count as numbers, because most of them are 0."""
     columns = dataset.table.columns if dataset.table else ()
     numbers = (dataset.values or 0) - width_of([column for column in columns if isinstance(column, CategoryColumn)])
-    return 0.05 if numbers <= MANY_NUMBERS else 0.005
+    return 0.05 if numbers <= MANY_NUMBERS else RATE_FOR_MANY_NUMBERS
 
 
 def _text_model(dataset: DatasetManifest, tokens: int) -> Suggestion:

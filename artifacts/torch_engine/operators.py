@@ -186,8 +186,8 @@ def _dequantize(x: Tensor, scale: Tensor, zero: Tensor | None = None, *, axis: i
     return (x.float() if zero is None else x.float() - _along(zero, x, axis)) * _along(scale, x, axis)
 
 
-_TORCH_NAMESAKES = "Abs Add Atan Ceil Cos Erf Exp Floor Greater IsNaN Less Log MatMul Mul Neg Reciprocal Relu Round"
-_TORCH_NAMESAKES += " Sigmoid Sign Sin Sqrt Sub Tanh Where"
+_TORCH_NAMESAKES = "Abs Add Asinh Atan Ceil Cos Erf Exp Floor Greater IsNaN Less Log MatMul Mul Neg Reciprocal Relu"
+_TORCH_NAMESAKES += " Round Sigmoid Sign Sin Sqrt Sub Tanh Where"
 OPERATORS: dict[str, Callable[..., Any]] = {
     **{name: getattr(torch, name.lower()) for name in _TORCH_NAMESAKES.split()},
     **{name: getattr(torch, f"logical_{name.lower()}") for name in ("And", "Not", "Or", "Xor")},

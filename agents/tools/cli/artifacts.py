@@ -139,6 +139,9 @@ def build(
     else:
         assert data is not None
         base = suggested = suggest_model(described_by(data), seed=given["seed"])
+        if given.get("optimizer", suggested.options.optimizer) != suggested.options.optimizer:
+            # A decay that suits AdamW would outweigh the much smaller steps of SGD.
+            given.setdefault("weight_decay", 0.0)
         options = replace(suggested.options, mode=train or suggested.options.mode, **given)
     command = f"fedbus {shlex.join(sys.argv[1:])}"
     with stages() as stage:

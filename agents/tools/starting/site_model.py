@@ -1,4 +1,4 @@
-"""Choose the model of a run at sites from their schema alone."""
+"""Choose the model of a run at sites, and the criterion for its best round, from their schema alone."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
+from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES
+from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_form
 from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
 from fedbus.agents.tools.starting.request import PreparationListener
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
-from fedbus.artifacts.model_input import form_of, quantity_of
+from fedbus.artifacts.model_input import form_of
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.sites.schema_files import read_schema
@@ -25,8 +27,26 @@ def dataset_fields(like: Path) -> dict[str, Any]:
     return {"classes": dataset.classes, "table": dataset.table, "scaling": dataset.scaling, "examples": examples}
 
 
-def artifacts_for(like: Path, model: str | None, artifacts: Path | None, listener: PreparationListener) -> Path:
+def with_criterion(settings: Settings, like: Path) -> dict[str, Any]:
+    """Return the settings of a run without own code. The AUC chooses the best round of a table's suggested classifier.
+
+    If a class is rare, accuracy prefers an early model that always answers with the usual class. A run with a target
+    keeps accuracy, because the target is a value of the criterion.
+    """
+    dataset, _ = read_schema(like)
+    has_auc = dataset.table is not None and dataset.quantity is None and len(dataset.classes) <= MAX_DENSE_CLASSES
+    is_suggested = not settings.get("sources", {}).get("artifacts")
+    if has_auc and is_suggested and not settings.get("stop_at"):
+        return {"best_by": "auc", **settings}
+    return dict(settings)
+
+
+def artifacts_for(
+    like: Path, model: str | None, artifacts: Path | None, listener: PreparationListener, *, for_code: bool = False
+) -> Path:
     """Return the given artifacts, those of a pretrained model with a new head, or those of the suggested model.
+
+    ``for_code`` is whether own code trains the model.
 
     Raises:
         FedbusError: the model cannot be built, or does not fit the schema.
@@ -52,16 +72,12 @@ def artifacts_for(like: Path, model: str | None, artifacts: Path | None, listene
         except DataMismatchError as error:
             raise DataMismatchError(error.message, hint=f"edit the schema, or build a model for it: {build}") from None
         return artifacts
-    key = (
-        version("fedbus"),
-        dataset.form,
-        dataset.classes,
-        quantity_of(dataset),
-        dataset.table and dataset.table.value_names,
-    )
+    # The graph of a table's model contains the values of its gaps, which depend on the columns and their scaling.
+    key = (version("fedbus"), dataset.form, dataset.classes, dataset.table, dataset.scaling, for_code)
     folder = cache_folder() / "suggested" / hashlib.sha256(repr(key).encode()).hexdigest()[:16]
     if not (folder / MANIFEST_NAME).exists():
         with listener.building() as stage:
-            build_suggested(like, folder, stage=stage, command=build_command(Path(SCHEMA_NAME), Path("model")))
+            command = build_command(Path(SCHEMA_NAME), Path("model"))
+            build_suggested(like, folder, stage=stage, command=command, for_code=for_code)
     listener.note(describe_suggested(load_manifest(folder, verify=False), like, folder)[0])
     return folder

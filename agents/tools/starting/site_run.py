@@ -19,7 +19,7 @@ from fedbus.agents.runtime.own_code.source import FLOWER, Source, read_source
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
-from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
+from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields, with_criterion
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.task_type_names import OWN_CODE
 
@@ -63,9 +63,10 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
     else:
         assert like is not None
         model = str(local) if (local := request.source("model")) and local.exists() else spec.model
-        folder = artifacts_for(
-            like, model, spec.artifacts and artifacts_folder(spec.artifacts, request.folder), listener
-        )
+        given_artifacts = spec.artifacts and artifacts_folder(spec.artifacts, request.folder)
+        folder = artifacts_for(like, model, given_artifacts, listener, for_code=bool(code))
+        if not code:
+            settings = with_criterion(settings, like)
         run = resolve_choices(settings | {"sources": {"artifacts": folder}}, where=request.origin)
         sources = SiteSources(folder, load_manifest(folder), fields, code, python)
     size, limit = encoded_size(config.encoding, sources.manifest.trainable_count), GatewaySettings().max_upload_bytes

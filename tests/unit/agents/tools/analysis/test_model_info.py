@@ -75,7 +75,9 @@ async def test_the_weights_alone_predict_for_the_rows_of_a_table(tmp_path, monke
             tensors = [load_file("model.safetensors")[each["name"]] for each in info["trained"]]
         hidden, hidden_bias, head, head_bias = tensors
         values = (program["examples"] - info["scaling"]["mean"]) / info["scaling"]["deviation"]
-        assert [layer.partition("(")[0] for layer in info["layers"]] == ["Linear", "GELU", "Linear"]
+        assert [layer.partition("(")[0] for layer in info["layers"]] == ["TableFeatures", "Linear", "GELU", "Linear"]
+        features = info["layers"][0].removeprefix("TableFeatures")
+        values = np.array([eval(features, {"x": row, "asinh": math.asinh}) for row in values])
         values = values @ hidden.T + hidden_bias
         logits = values * (1 + np.vectorize(math.erf)(values / math.sqrt(2))) / 2 @ head.T + head_bias
         predicted = np.array(info["classes"])[logits.argmax(axis=1)]

@@ -1,0 +1,105 @@
+"""Define the network that fedbus suggests for tables, and the fixed features that it derives from a row.
+
+The features are part of the model's graph. So schemas, sites and exported programs encode rows as for any other model.
+docs/published_tables.md measures the network.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+import torch
+from torch import nn
+
+from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.schema import CategoryColumn, DateColumn, NumberColumn, Scaling, TableSchema
+
+HIDDEN_WIDTH = 64
+"""Width of the hidden layer. Twice as many units are hardly better, and double the size of an update."""
+KNOTS = (-1.5, -1.0, -0.5, 0.0, 0.5, 1.0, 1.5)
+"""Centres of a number's bins, after asinh. The outer ones are 2.1 deviations from the mean, and include the tails."""
+KNOT_DISTANCE = KNOTS[1] - KNOTS[0]
+GAP_TOLERANCE = 1e-6
+"""Distance from a column's gap value within which a value counts as a gap. It covers the rounding of float32."""
+
+
+class TableFeatures(nn.Module):
+    """Fixed features of the encoded rows of a table, from [n, values] to [n, width], in three parts.
+
+    1. The asinh of each value. It hardly changes usual values, and keeps extreme ones from dominating a step.
+    2. A flag for each value whose gaps are filled, because a missing measurement often tells much about the label.
+       Gaps are filled with the column's mean, which a measurement rarely equals.
+    3. With `has_bins`, overlapping triangular bins of each number. A weighted sum of them is a piecewise linear curve,
+       which a hidden layer alone would take many more steps to learn.
+    """
+
+    flagged: torch.Tensor
+    gaps: torch.Tensor
+    binned: torch.Tensor
+    knots: torch.Tensor
+
+    def __init__(self, table: TableSchema, scaling: Scaling | None, *, has_bins: bool) -> None:
+        super().__init__()
+        gaps = _encoded_gaps(table, scaling)
+        binned = number_positions(table) if has_bins else []
+        self.width = len(table.value_names) + len(gaps) + len(binned) * len(KNOTS)
+        # The schema determines these tensors, so they are no weights of the model.
+        self.register_buffer("flagged", torch.tensor([*gaps], dtype=torch.int64), persistent=False)
+        self.register_buffer("gaps", torch.tensor([*gaps.values()], dtype=torch.float32), persistent=False)
+        self.register_buffer("binned", torch.tensor(binned, dtype=torch.int64), persistent=False)
+        self.register_buffer("knots", torch.tensor(KNOTS), persistent=False)
+
+    def forward(self, values: torch.Tensor) -> torch.Tensor:
+        """Return the features."""
+        compressed = values.asinh()
+        parts = [compressed]
+        if len(self.flagged):
+            from_gap = (values.index_select(1, self.flagged) - self.gaps).abs()
+            parts.append((from_gap < GAP_TOLERANCE).float())
+        if len(self.binned):
+            numbers = compressed.index_select(1, self.binned).clamp(KNOTS[0], KNOTS[-1])
+            from_knots = (numbers.unsqueeze(2) - self.knots).abs()
+            parts.append((1 - from_knots / KNOT_DISTANCE).relu().flatten(1))
+        return torch.cat(parts, dim=1)
+
+    def extra_repr(self) -> str:
+        """Return the features of one row `x` as a Python expression, for people who export only the weights."""
+        gaps = [*zip(self.flagged.tolist(), self.gaps.tolist(), strict=True)]
+        flags = f"[float(abs(x[i] - gap) < {GAP_TOLERANCE}) for i, gap in {gaps}]"
+        number = f"min(max(asinh(x[i]), {KNOTS[0]}), {KNOTS[-1]})"
+        bins = (
+            f"[max(0, 1 - abs({number} - knot) / {KNOT_DISTANCE}) for i in {self.binned.tolist()} for knot in {KNOTS}]"
+        )
+        return f"[asinh(value) for value in x] + {flags} + {bins}"
+
+
+class TableNetwork(nn.Sequential):
+    """A network with one hidden layer on the features of a table, from rows [n, values] to outputs [n, outputs]."""
+
+    def __init__(self, features: TableFeatures, outputs: int) -> None:
+        super().__init__(features, nn.Linear(features.width, HIDDEN_WIDTH), nn.GELU(), nn.Linear(HIDDEN_WIDTH, outputs))
+
+
+def number_positions(table: TableSchema) -> list[int]:
+    """Return the positions of the numbers and dates among the values of a row."""
+    return [
+        position
+        for column, span in positions_of(table.columns)
+        if isinstance(column, NumberColumn | DateColumn)
+        for position in range(span.start, span.stop)
+    ]
+
+
+def _encoded_gaps(table: TableSchema, scaling: Scaling | None) -> dict[int, float]:
+    """Return the value that the model gets for a gap, by position. A category needs none: its values are all 0 then."""
+    gaps = {}
+    for column, span in positions_of(table.columns):
+        if isinstance(column, CategoryColumn) or column.gap is None:
+            continue
+        # Rows are stored as float32 before they are standardised, so a gap does not become exactly 0.
+        stored = float(np.float32(column.gap))
+        for position in range(span.start, span.stop):
+            if scaling is None:
+                gaps[position] = stored
+            else:
+                gaps[position] = (stored - scaling.mean[position]) / scaling.deviation[position]
+    return gaps

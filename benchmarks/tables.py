@@ -1,0 +1,230 @@
+"""Compare the suggested model for tables, trained at sites with the defaults, with models that see all rows.
+
+Usage: ``python -m benchmarks.tables FOLDER [TABLE ...]``. The folder has a subfolder for each table, with a CSV file
+for each site. ``LABELS`` names the tables; pass another one as ``TABLE=LABEL``. It needs scikit-learn.
+
+All models are scored on the rows that the sites hold out: by the AUC, or by R² for a quantity. The baselines of
+scikit-learn have its defaults, and their rows are not guarded by ``--min-count``.
+"""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import logging
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import mean
+from typing import Any
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+import fedbus
+from benchmarks.common import write
+from fedbus.agents.core.schemas.events import ModelPublished
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.artifacts.sources.suggested_models import suggest_model
+from fedbus.artifacts.suggested_build import build_suggested
+from fedbus.data.dataset import DatasetManifest
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.table_rows import vectors_like
+from fedbus.data.sites.schema_files import read_schema
+from fedbus.data.sites.source import open_source
+from fedbus.data.sites.split_rule import Split
+from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.schema import CategoryColumn
+from fedbus.data.tables.table import Table
+
+LABELS = {
+    "support2": "hospdead",
+    "stroke": "stroke",
+    "fetal": "fetal_health",
+    "nmes": "health",
+    "hmeq": "BAD",
+    "taiwan": "default.payment.next.month",
+    "fraud": "FraudFound_P",
+    "azpro": "los",
+    "loans": "interest_rate",
+    # benchmarks/further_tables.py writes these.
+    "credit_data": "Status",
+    "mlc_churn": "churn",
+    "hpc_data": "class",
+    "flchain": "death",
+    "diamonds": "price",
+}
+"""The label of each table. docs/published_tables.md names their sources."""
+Array = NDArray[Any]
+
+
+@dataclass(frozen=True)
+class Rows:
+    """Standardised rows [n, values], once with filled gaps and once with NaN, and their class indices or quantities."""
+
+    filled: Array
+    with_gaps: Array
+    labels: Array
+
+    @classmethod
+    def joined(cls, parts: Sequence[Rows]) -> Rows:
+        """Return the rows of all parts."""
+        return cls(
+            np.concatenate([part.filled for part in parts]),
+            np.concatenate([part.with_gaps for part in parts]),
+            np.concatenate([part.labels for part in parts]),
+        )
+
+
+def sklearn(module: str) -> Any:
+    """Import a module of scikit-learn, on which fedbus does not depend."""
+    return importlib.import_module(f"sklearn.{module}")
+
+
+def write_schema(files: Mapping[str, Path], label: str, schema: Path) -> dict[str, Path]:
+    """Do the work of ``fedbus site schema``. Return the files of the sites that have enough rows to take part."""
+    summaries = {}
+    for site, file in files.items():
+        try:
+            summaries[site] = summary_of(SiteSetup(file))
+        except SiteProblemError as problem:
+            print(f"{file} is left out: {problem.message}")
+    schema.write_bytes(merged_schema(summaries, label)[0])
+    return {site: files[site] for site in summaries}
+
+
+def read_site(file: Path, dataset: DatasetManifest) -> list[Rows]:
+    """Return a site's training rows and its held-out ones, as the site divides them."""
+    with open_source(file, None, (), lambda note: None) as source:
+        parts = source.divided(Split()).parts()
+        return [encode(part, dataset) for part in parts if isinstance(part, Table)]
+
+
+def encode(table: Table, dataset: DatasetManifest) -> Rows:
+    """Encode rows with the sites' schema."""
+    assert dataset.table is not None
+    assert dataset.scaling is not None
+    examples = vectors_like(table, dataset.table, SourceOptions(), skip_unknown=True, note=lambda note: None)
+    is_gap = np.zeros(examples.values.shape, bool)
+    for column, span in positions_of(dataset.table.columns):
+        if not isinstance(column, CategoryColumn):
+            is_gap[:, span] = examples.values[:, span] == np.float32(column.gap)
+    filled = ((examples.values - dataset.scaling.mean) / dataset.scaling.deviation).astype(np.float32)
+    names = [entry.label or "" for entry in examples.entries]
+    labels = np.array(names, float) if dataset.quantity else np.array([*map(dataset.classes.index, names)])
+    return Rows(filled, np.where(is_gap, np.nan, filled), labels)
+
+
+def score(predicted: Array, labels: Array) -> float:
+    """Return the R² of quantities [n], or the mean AUC over the classes of probabilities [n, classes]."""
+    metrics = sklearn("metrics")
+    if predicted.ndim == 1:
+        return float(metrics.r2_score(labels, predicted))
+    return mean(float(metrics.roc_auc_score(labels == label, predicted[:, label])) for label in np.unique(labels))
+
+
+def federated(schema: Path, files: Mapping[str, Path], held_out: Rows, rounds: int, *, is_plain: bool) -> float:
+    """Rehearse a run, and return the score of its last model. The plain perceptron is the earlier suggestion."""
+    artifacts = None
+    if is_plain:
+        artifacts = schema.parent / "plain"
+        build_suggested(schema, artifacts, stage=lambda stage: None, for_code=True)
+    run = fedbus.simulate(sites=files, like=schema, model=artifacts, rounds=rounds, skip_alone=True)
+    last = [event.data for event in run.events() if isinstance(event.data, ModelPublished)][-1]
+    parameters = np.frombuffer(run._bus.objects.read(last.model), "<f4")
+    # The run's own AUC comes from histograms, and leaves out sites with few held-out rows.
+    model = suggest_model(read_schema(schema)[0], for_code=is_plain)
+    torch.nn.utils.vector_to_parameters(torch.tensor(parameters), model.module.parameters())
+    with torch.no_grad():
+        outputs = model.module(torch.from_numpy(held_out.filled)).double()
+    if model.quantity is None:
+        return score(outputs.softmax(1).numpy(), held_out.labels)
+    return score(outputs[:, 0].numpy() * model.quantity.deviation + model.quantity.mean, held_out.labels)
+
+
+def boosting(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:
+    """Return the score of gradient boosting, which handles gaps itself."""
+    ensemble = sklearn("ensemble")
+    kind = ensemble.HistGradientBoostingRegressor if dataset.quantity else ensemble.HistGradientBoostingClassifier
+    # scikit-learn refuses a column that has only gaps, as some have at a single site.
+    is_known = ~np.isnan(training.with_gaps).all(axis=0)
+    fitted = kind(random_state=0).fit(training.with_gaps[:, is_known], training.labels)
+    return score(_predict(fitted, held_out.with_gaps[:, is_known], dataset), held_out.labels)
+
+
+def linear(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:
+    """Return the score of a ridge regression or a logistic regression."""
+    models = sklearn("linear_model")
+    model = models.Ridge() if dataset.quantity else models.LogisticRegression(max_iter=1000)
+    fitted = model.fit(training.filled, training.labels)
+    return score(_predict(fitted, held_out.filled, dataset), held_out.labels)
+
+
+def _predict(fitted: Any, values: Array, dataset: DatasetManifest) -> Array:
+    """Return quantities, or the probabilities of all classes, also of those that the training rows lack."""
+    if dataset.quantity:
+        return np.asarray(fitted.predict(values))
+    probabilities = np.zeros((len(values), len(dataset.classes)))
+    probabilities[:, fitted.classes_] = fitted.predict_proba(values)
+    return probabilities
+
+
+def compare(folder: Path, label: str, rounds: int) -> dict[str, float]:
+    """Return the score of each model for the table in a folder."""
+    with tempfile.TemporaryDirectory() as work:
+        schema = Path(work) / "schema.json"
+        files = write_schema({file.stem: file for file in sorted(folder.glob("*.csv"))}, label, schema)
+        dataset, _ = read_schema(schema)
+        sites = [read_site(file, dataset) for file in files.values()]
+        trainings = [parts[0] for parts in sites]
+        pooled = Rows.joined(trainings)
+        held_out = Rows.joined([part for parts in sites for part in parts[1:]])
+        can_learn = [rows for rows in trainings if len(np.unique(rows.labels)) > 1]
+        baselines: list[Callable[[Rows, Rows, DatasetManifest], float]] = [linear, boosting]
+        return {
+            "suggested": federated(schema, files, held_out, rounds, is_plain=False),
+            "plain perceptron": federated(schema, files, held_out, rounds, is_plain=True),
+            "pooled linear": linear(pooled, held_out, dataset),
+            "pooled boosting": boosting(pooled, held_out, dataset),
+            "best site alone": max(fit(rows, held_out, dataset) for rows in can_learn for fit in baselines),
+        }
+
+
+def print_row(name: str, scores: Mapping[str, float]) -> None:
+    """Print a row of a Markdown table."""
+    print("|", " | ".join([name, *(f"{value:.3f}" for value in scores.values())]), "|", flush=True)
+
+
+def main() -> None:
+    """Print a row for each table, and the means."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("tables", nargs="*", metavar="TABLE[=LABEL]", help="default: the known ones in the folder")
+    parser.add_argument("--rounds", type=int, default=10)
+    given = parser.parse_args()
+    labels = {}
+    for table in given.tables or [name for name in LABELS if (given.folder / name).is_dir()]:
+        name, _, label = table.partition("=")
+        if not label and name not in LABELS:
+            parser.error(f"the label of {name} is unknown; write {name}=LABEL")
+        labels[name] = label or LABELS[name]
+    if not labels:
+        parser.error(f"{given.folder} has none of {', '.join(LABELS)}; name its tables as TABLE=LABEL")
+    # Each site would log its notes on the data.
+    logging.disable(logging.WARNING)
+    results: dict[str, dict[str, float]] = {}
+    for name, label in labels.items():
+        scores = compare(given.folder / name, label, given.rounds)
+        if not results:
+            print("|", " | ".join(["table", *scores]), "|")
+        results[name] = scores
+        print_row(name, scores)
+    print_row("mean", {model: mean(row[model] for row in results.values()) for model in scores})
+    write("tables", results)
+
+
+if __name__ == "__main__":
+    main()
