@@ -77,7 +77,7 @@ def join(
         Path, typer.Option("--out", "-o", file_okay=False, help="Folder for models and sent.jsonl.")
     ] = Path(),
 ) -> None:
-    """Take part in a coordinator's runs until Ctrl-C, with data that never leave this machine."""
+    """Take part in a coordinator's runs until Ctrl-C. The site sends sums, updates and scores, and keeps its rows."""
     # Imported here, because the other commands of sites need no engine and no reader of files.
     from fedbus.agents.tools.sites.opening import first_summary, open_learner
     from fedbus.agents.tools.sites.service import serve_site

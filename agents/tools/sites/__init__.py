@@ -1,1 +1,1 @@
-"""A site, which trains and evaluates on data that never leave it: ``fedbus site join``."""
+"""A site, which trains and evaluates on data that it keeps: ``fedbus site join``."""

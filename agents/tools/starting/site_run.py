@@ -6,11 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE
 from fedbus.agents.core.schemas.setting_list import SourcesSpec, all_settings, flat, tables_merged
-from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.own_code.app_check import check_app
@@ -18,6 +16,7 @@ from fedbus.agents.runtime.own_code.model import write_initial
 from fedbus.agents.runtime.own_code.source import FLOWER, Source, read_source
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
+from fedbus.agents.tools.simulation.update_size import check_update_size
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields, with_criterion
 from fedbus.artifacts.manifest import load_manifest
@@ -69,12 +68,7 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
             settings = with_criterion(settings, like)
         run = resolve_choices(settings | {"sources": {"artifacts": folder}}, where=request.origin)
         sources = SiteSources(folder, load_manifest(folder), fields, code, python)
-    size, limit = encoded_size(config.encoding, sources.manifest.trainable_count), GatewaySettings().max_upload_bytes
-    if size > limit:
-        raise SettingsConflictError(
-            f"an update of this model has {size:,} bytes, and the gateway accepts at most {limit:,}",
-            hint="train fewer parameters, or raise FEDBUS_GATEWAY_MAX_UPLOAD_BYTES for the gateway and this command",
-        )
+    check_update_size(config, sources.manifest.trainable_count)
     return replace(run, sources=sources)
 
 

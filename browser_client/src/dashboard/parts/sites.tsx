@@ -117,7 +117,10 @@ function Site(props: SiteProps): JSX.Element {
       ? 'it has not joined the run'
       : evaluation?.problem && `no scores for ${roundName(evaluation.round)}: ${problemOf(evaluation)}`;
   // Own code may tell its numbers only with its results.
-  const [examples, heldOut] = [joined?.examples ?? task?.trained_images, joined?.held_out ?? evaluation?.examples];
+  const examples = joined?.examples ?? task?.trained_images;
+  // Code without `evaluate` sends the metrics of its training as scores, with the number of its training examples.
+  const evaluates = evaluations.get(0)?.problem !== 'no_evaluate';
+  const heldOut = joined?.held_out ?? (evaluates ? evaluation?.examples : undefined);
   const sizes = [examples && quantity(examples, 'training examples'), heldOut && `${counted(heldOut)} held out`];
   return (
     <li data-site={user}>
