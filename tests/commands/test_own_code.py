@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted, UserJoined
+from fedbus.agents.core.schemas.events import ModelEvaluated, TaskAssigned, UpdateSubmitted, UserJoined
 from tests.commands.conftest import ROOT
 from tests.commands.federation import STUDY, Federation, only
 from tests.commands.test_pages import reader, reading
@@ -55,7 +55,8 @@ async def test_the_traceback_of_own_code_keeps_its_lines(shell):
 async def test_a_run_that_stops_early_gives_a_site_its_last_and_its_best_model(shell):
     federation = await Federation.of(shell, "lyon")
     (shell.folder / "study.py").write_text(
-        f"{STUDY}\ndef train(p, t): return p + 1\ndef evaluate(p, t): return {{'loss': abs(p[0] - 2)}}\n"
+        f"{STUDY}\ndef evaluate(p, t): return {{'loss': abs(p[0] - 2)}}\n"
+        "def train(p, t): return p + 1, None, {'seed': t.seed}\n"
         "def save(arrays, folder): (folder / 'own.txt').write_text(str(arrays['intercept'][0]))"
     )
     lyon = await federation.join("lyon", "--code", "study.py", "--run", "heart")
@@ -65,6 +66,12 @@ async def test_a_run_that_stops_early_gives_a_site_its_last_and_its_best_model(s
         folder = shell.folder / "lyon" / "heart" / name
         assert np.fromfile(folder / "parameters.f32", "<f4").tolist() == [number] * 3
         assert float((folder / "own.txt").read_text()) == number
+
+    # The metric of the training arrives, and shows a seed that the coordinator did not choose.
+    events = await federation.until("heart")
+    seeds = {event.updated.metrics["seed"] for event in only(ModelEvaluated, events) if event.round}
+    assert len(seeds) == 4
+    assert not seeds & {task.seed for task in only(TaskAssigned, events)}
 
 
 @pytest.mark.full

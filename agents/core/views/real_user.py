@@ -36,7 +36,10 @@ class RealUserView:
     def fold(self, data: UserJoined | UserEvaluated) -> None:
         """Apply an event of this user."""
         if isinstance(data, UserEvaluated):
-            self.held_out = self.evaluations.setdefault(data.round, data).examples or self.held_out
+            answer = self.evaluations.setdefault(data.round, data)
+            # Code without `evaluate` reports the metrics of its training, with the number of its training examples.
+            if self.evaluations.get(0, answer).problem != "no_evaluate":
+                self.held_out = answer.examples or self.held_out
             return
         self.joined = data
         if data.problem:

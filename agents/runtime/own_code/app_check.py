@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+from collections.abc import Iterator
 
 from fedbus.agents.runtime.own_code.child.app_limits import NO_TRAINING, SECURE_AGGREGATION, SECURE_MODS
 from fedbus.agents.runtime.own_code.child.task import ONLY_ARRAYS
@@ -24,17 +25,31 @@ def check_app(source: Source) -> None:
 
 def _refusal(source: Source) -> tuple[str, str] | None:
     nodes = reached_from(source, source.app)
-    mods = [node.value for node in nodes if isinstance(node, ast.keyword) and node.arg == "mods"]
-    if any(last_name(mod) in SECURE_MODS for listed in mods if isinstance(listed, ast.List) for mod in listed.elts):
+    if any(last_name(mod) in SECURE_MODS for mod in _mods_in(nodes)):
         return SECURE_AGGREGATION
-    decorators = [each for node in nodes if isinstance(node, ast.FunctionDef) for each in node.decorator_list]
-    handlers = [each for each in decorators if isinstance(each, ast.Call) and last_name(each.func) in _HANDLERS]
+    handlers = list(_handlers_in(nodes))
     if handlers and not any(map(_is_plain_training, handlers)):
         return NO_TRAINING
     joins_trees = any(name.startswith("FedXgb") for name in read_server(source, {}).strategies)
     if joins_trees or _sends_trees(nodes):
         return "the app sends its model as bytes", f"{ONLY_ARRAYS}; run this app with Flower"
     return None
+
+
+def _mods_in(nodes: list[ast.AST]) -> Iterator[ast.expr]:
+    """Yield the entries of each argument ``mods=[…]``."""
+    for node in nodes:
+        match node:
+            case ast.keyword(arg="mods", value=ast.List(elts=mods)):
+                yield from mods
+
+
+def _handlers_in(nodes: list[ast.AST]) -> Iterator[ast.Call]:
+    """Yield the decorators that register a function with the app, such as ``@app.train()``."""
+    for node in nodes:
+        for decorator in getattr(node, "decorator_list", ()):
+            if isinstance(decorator, ast.Call) and last_name(decorator.func) in _HANDLERS:
+                yield decorator
 
 
 def _sends_trees(nodes: list[ast.AST]) -> bool:

@@ -124,9 +124,10 @@ def _strategy_names(nodes: list[ast.AST]) -> tuple[dict[str, str], set[str]]:
     """Return Flower's strategies by the names under which they are imported, and the app's subclasses of them."""
     flower = {}
     for node in nodes:
-        module = (node.module or "") if isinstance(node, ast.ImportFrom) else ""
-        if isinstance(node, ast.ImportFrom) and module.startswith("flwr") and "strategy" in module:
-            flower |= {alias.asname or alias.name: alias.name for alias in node.names if alias.name != "Result"}
+        if isinstance(node, ast.ImportFrom) and re.match(r"flwr\..*strategy", node.module or ""):
+            flower |= {alias.asname or alias.name: alias.name for alias in node.names}
+    # The same module has the class of a strategy's result.
+    flower.pop("Result", None)
     own: set[str] = set()
     classes = [node for node in nodes if isinstance(node, ast.ClassDef)]
     # Each pass finds one more level of subclasses.
@@ -212,4 +213,5 @@ def _config_of(function: ast.FunctionDef) -> Any:
             keys += node.keys
         elif isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Store):
             keys.append(node.slice)
-    return {key.value: COMPUTED for key in keys if isinstance(key, ast.Constant)} or COMPUTED
+    names = [key.value for key in keys if isinstance(key, ast.Constant)]
+    return dict.fromkeys(names, COMPUTED) if names else COMPUTED

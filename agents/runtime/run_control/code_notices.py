@@ -102,18 +102,24 @@ def _config_notices(params: Mapping[str, Any], function: str, sent: Any) -> Iter
     if sent is COMPUTED:
         yield f"The ServerApp computes a config for {function}, and {sends}."
         return
-    differing = {key: value for key, value in sent.items() if key != _ROUND_KEY and params.get(key, None) != value}
-    if computed := [str(key) for key, value in differing.items() if not _is_plain(value)]:
-        yield f"The ServerApp computes {', '.join(computed)} for the config of {function}, and {sends}."
-    for key, value in differing.items():
-        if _is_plain(value):
+    computed = []
+    for key, value in sent.items():
+        if key == _ROUND_KEY:
+            continue
+        if not _is_plain(value):
+            computed.append(str(key))
+        elif params.get(key) != value:
             ours = f"has {key}={params[key]}" if key in params else "lacks it"
             yield f"The ServerApp sends {key}={value} to {function}, and the run {ours}: pass --param {key}={value}."
+    if computed:
+        yield f"The ServerApp computes {', '.join(computed)} for the config of {function}, and {sends}."
 
 
 def _param_notices(config: RunConfig, source: Source, plan: ServerPlan, text: str) -> Iterator[str]:
-    sent = [str(key) for each in plan.configs.values() if isinstance(each, dict) for key in each]
-    known = [*source.config, *sent]
+    known = list(source.config)
+    for sent in plan.configs.values():
+        if sent is not COMPUTED:
+            known += map(str, sent)
     for name in config.params:
         if name in known:
             continue

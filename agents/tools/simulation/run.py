@@ -396,11 +396,13 @@ class SimulatedRun(Driver):
         if not self._started.config.code_digest:
             return RoundEnd(number)
         counted = sorted(self._aggregator.rounds[number].state.counted)
-        training = tuple(sums for user in counted if (sums := self._training.get(user)))
+        training = tuple(filter(None, map(self._training.get, counted)))
         kept = self._dispatcher.states
+        states = {}
         # As at a site, `evaluate` gets no control variate.
-        users = () if kept.are_controls else self._dataset.users
-        states = {user.user: self._states.read(ref) for user in users if (ref := kept.of(user.user))}
+        for user in () if kept.are_controls else self._dataset.users:
+            if state := kept.of(user.user):
+                states[user.user] = self._states.read(state)
         return RoundEnd(number, states, training)
 
 

@@ -1,7 +1,8 @@
 """Keep the training of a site's model alone from changing the files of its real training.
 
-The code gets a working folder of its own. An audit hook (PEP 578) stops it before it writes anywhere else, for instance
-beside its data. This prevents mistakes, and is no sandbox: it sees neither other programs nor most compiled libraries.
+The code gets a working folder of its own. An audit hook (PEP 578) raises an error before it writes anywhere else, for
+instance beside its data. This prevents mistakes, but it is not a sandbox. The hook misses the writes of other programs
+and of most compiled libraries.
 """
 
 from __future__ import annotations
@@ -26,12 +27,19 @@ _CHANGED_ARGUMENTS = {
 """The positions of the changed paths among the arguments of each audit event."""
 NATIVE_WRITERS = {"torch": ("save", "f"), "safetensors": ("serialize_file", "filename")}
 """By module, a function that writes without an audit event, and the name of its second argument, the path."""
-_CACHE_VARIABLES = ("XDG_CACHE_HOME", "HF_HOME", "HF_HUB_CACHE", "HF_DATASETS_CACHE", "TORCH_HOME")
-"""Libraries write locks and downloads into these folders, even if the code only reads a model."""
+_CACHE_VARIABLES = ("HF_HOME", "HF_HUB_CACHE", "HF_DATASETS_CACHE", "TORCH_HOME")
+_CACHES = ("huggingface", "torch", "matplotlib")
+"""These libraries write locks and downloads into their caches, even if the code only reads a model."""
 
 
 class SharedFile(BaseException):
     """The code was about to change a file outside of its folder. ``except Exception`` does not catch this."""
+
+
+def _cache_folders() -> list[str]:
+    base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    moved = [os.environ[name] for name in _CACHE_VARIABLES if os.environ.get(name)]
+    return [*(os.path.join(base, name) for name in _CACHES), *moved]
 
 
 class Confinement:
@@ -43,9 +51,7 @@ class Confinement:
 
     def __init__(self, folder: str) -> None:
         self.refused = ""
-        caches = [os.environ[name] for name in _CACHE_VARIABLES if os.environ.get(name)]
-        allowed = [folder, "/dev", "/proc", os.path.expanduser("~/.cache"), *caches]
-        self._allowed = {os.path.realpath(path) for path in allowed}
+        self._allowed = set(map(os.path.realpath, [folder, os.devnull, "/dev/tty", "/proc", *_cache_folders()]))
         sys.path[:] = map(os.path.abspath, sys.path)
         sys.dont_write_bytecode = True
         # The first call writes a file to test the folder.

@@ -40,13 +40,14 @@ def counted(result: Any) -> tuple[list[Any], list[int]]:
 
 def _stated(counts: Any) -> list[int]:
     is_pair = isinstance(counts, (tuple, list)) and len(counts) == 2
-    if not is_pair or not all(isinstance(count, numbers.Integral) and int(count) >= 0 for count in counts):
+    are_whole = is_pair and all(isinstance(count, numbers.Integral) for count in counts)
+    if not are_whole or min(counts) < 0:
         raise WrongResult("the third result of load is not a pair of whole numbers from 0", _STATE_THEM)
     return [int(count) for count in counts]
 
 
 def _count(part: Any, other: Any) -> int:
-    """Return the number of examples in a part. ``other`` is what stands at its place in the other part, or None."""
+    """Return the number of examples in a part. ``other`` is the corresponding value of the other part, or None."""
     if not _is_collection(part):
         raise _Ambiguous(f"a {type(part).__name__} in place of examples")
     if getattr(part, "shape", None):
@@ -109,7 +110,8 @@ def _count_in_sequence(part: Any, other: Any) -> int:
 
 def _check_widths(part: Any, other: Any) -> None:
     """Refuse two equally long lists that look like columns: the items have one length in each, but not the same."""
-    ours, theirs = ({_length(item) for item in items if _is_collection(item)} for items in (part, other))
+    ours = set(map(_length, filter(_is_collection, part)))
+    theirs = set(map(_length, filter(_is_collection, other)))
     if len(ours) == len(theirs) == 1 and ours != theirs:
         raise _Ambiguous(f"two lists of {len(part):,} collections, which can be columns or examples")
 

@@ -109,7 +109,7 @@ class FlowerApp:
 
     def _parameters(self, arrays: dict[str, Any], examples: int) -> Any:
         shapes = self._run.shapes
-        if arrays and all(array.dtype == np.uint8 and array.ndim == 1 for array in arrays.values()):
+        if {(array.dtype.name, array.ndim) for array in arrays.values()} == {("uint8", 1)}:
             raise WrongResult("the app returned its model as bytes", ONLY_ARRAYS)
         if len(arrays) != len(shapes) or examples < 1:
             raise WrongResult(

@@ -1,1 +1,1 @@
-"""A Flower app. Its client runs unmodified on SuperNodes and at sites of fedbus."""
+"""A Flower app. Its ClientApp runs on SuperNodes and at sites of fedbus, and its ServerApp only in Flower."""

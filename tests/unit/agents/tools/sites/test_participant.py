@@ -183,6 +183,7 @@ def test_metrics_of_a_training_without_evaluation_are_pooled_too(study, tmp_path
     run = fedbus.simulate(code=code, sites={"lyon": tmp_path, "zurich": tmp_path}, rounds=1, updates=True)
     assert [event.updated.metrics for event in events(run, ModelEvaluated)] == [{"train_loss": 5}]
     assert run.report().final.metrics == {"train_loss": 5}
+    assert [site.held_out for site in run.report().real_users] == [20, 20]
     assert run.replay().differences == []
 
 
