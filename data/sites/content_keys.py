@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -32,8 +33,12 @@ def key_of(content: bytes) -> int:
 
 def text_keys(texts: Iterable[str]) -> Keys:
     """Return the keys of texts, whatever their case and their blanks are."""
-    plain = (folded(category_key(text)) for text in texts)
-    return np.array([key_of(text.encode("utf-8", "replace")) for text in plain], np.uint64)
+
+    @cache
+    def key_of_text(text: str) -> int:
+        return key_of(folded(category_key(text)).encode("utf-8", "replace"))
+
+    return np.array([*map(key_of_text, texts)], np.uint64)
 
 
 def value_keys(examples: NDArray[Any]) -> Keys:
@@ -68,7 +73,8 @@ def key_columns(contents: Contents) -> list[str]:
         numbers = whole_numbers(contents[name])
         return len(numbers) > 0 and is_counter(name, numbers[distinct_rows])
 
-    return [name for name in names if not counts_rows(name)] or [*contents]
+    names = [name for name in names if not counts_rows(name)]
+    return names or [*contents]
 
 
 def row_keys(contents: Contents, names: Iterable[str]) -> Keys:

@@ -57,7 +57,8 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Not
         return LeftOutColumn(name=name, reason=FREE_TEXT)
     if "id" in types or not filled:
         return LeftOutColumn(name=name, reason="no site has enough cells or a frequent value")
-    if empty := [site for site, column in columns.items() if column.gaps > column.count]:
+    empty = [site for site, column in columns.items() if column.gaps > column.count]
+    if empty:
         conflict(f"{name} is empty in most rows of {listed(empty)}")
 
     types = {column.type for column in filled.values()}
@@ -89,7 +90,8 @@ def _shows_its_type(column: ColumnSummary) -> bool:
 
 def _misfit(columns: BySite, filled: BySite, sites: Sequence[str]) -> str:
     """Return why the sites cannot encode a column alike, or an empty text."""
-    if lacking := [site for site in sites if site not in columns]:
+    lacking = [site for site in sites if site not in columns]
+    if lacking:
         return f"is missing at {listed(lacking)}"
     if differing := difference(filled):
         return f"has {differing}"
@@ -108,7 +110,7 @@ def _categories(name: str, columns: BySite, conflict: Note) -> CategoryColumn:
 
 def _without_deviation(name: str, columns: BySite, conflict: Note) -> LeftOutColumn:
     """Leave out a column whose sums show one value. The values that the sites hide may have any size."""
-    hiding = [site for site, column in columns.items() if sum(part.summed for part in column.sums[:1]) < column.count]
+    hiding = [site for site, column in columns.items() if _summed(column) < column.count]
     if not hiding:
         return LeftOutColumn(name=name, reason=CONSTANT)
     # A few odd cells at one of several sites are no loss.
@@ -118,6 +120,10 @@ def _without_deviation(name: str, columns: BySite, conflict: Note) -> LeftOutCol
             "is left out; to use it, these sites need a lower --min-count"
         )
     return LeftOutColumn(name=name, reason=_NEARLY_CONSTANT)
+
+
+def _summed(column: ColumnSummary) -> int:
+    return column.sums[0].summed if column.sums else 0
 
 
 def scaling_of(inputs: Sequence[Input]) -> Scaling:

@@ -11,6 +11,7 @@ import numpy as np
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.class_names import lookup_key, sorted_names
 from fedbus.data.errors import PreparationError
+from fedbus.data.sites.summary import ColumnSummary
 from fedbus.data.sites.sums import BySite, by_value, difference, moments, sites_by_value
 from fedbus.data.sites.units import in_usual_unit
 from fedbus.data.tables.label import MAX_LEVELS, levels_of
@@ -29,8 +30,8 @@ _LEVEL_REACH = 20
 
 def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | QuantityLabel:
     """Return the label of the schema. Raise PreparationError if the sites have none that they could train together."""
-    filled = {site: column for site, column in columns.items() if column.sums or column.frequent}
-    numbers = {site: column for site, column in filled.items() if column.type == "number" and column.sums}
+    filled = {site: column for site, column in columns.items() if _has_values(column)}
+    numbers = {site: column for site, column in filled.items() if _has_numbers(column)}
     _, deviation = moments(column.sums[0] for column in numbers.values())
     is_quantity = deviation > 0 and any(column.frequent is None for column in numbers.values())
     differing = difference(filled)
@@ -51,6 +52,14 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
         )
     _report_classes(columns, owners, conflict)
     return ClassLabel(name=name, classes=sorted_names(owners))
+
+
+def _has_values(column: ColumnSummary) -> bool:
+    return bool(column.sums or column.frequent)
+
+
+def _has_numbers(column: ColumnSummary) -> bool:
+    return column.type == "number" and bool(column.sums)
 
 
 def _class_key(word: str) -> str:
@@ -110,11 +119,12 @@ def _groups(owners: Mapping[str, set[str]]) -> list[tuple[set[str], set[str]]]:
 
 
 def _report_classes(columns: BySite, owners: Mapping[str, set[str]], conflict: Note) -> None:
+    shared = [word for word, sites in owners.items() if len(sites) > 1]
     for site, column in columns.items():
         own_classes = [quoted(word) for word, sites in owners.items() if sites == {site}]
         if own_classes and len(columns) > 1:
             conflict(f"only {site} names the class {listed(own_classes)}")
-        lacking = [quoted(word) for word, sites in owners.items() if len(sites) > 1 and site not in sites]
+        lacking = [quoted(word) for word in shared if site not in owners[word]]
         if lacking:
             conflict(f"{site} has few or no examples of the class {listed(lacking)}, so its scores hardly test that")
         unnamed = column.count - sum((column.frequent or {}).values())

@@ -36,7 +36,8 @@ def merge(summaries: Mapping[str, Summary], label: str | None, conflict: Note) -
 
     label = _label_among(columns, label, kind)
     label_columns = columns.pop(label)
-    if lacking := [site for site in sites if site not in label_columns]:
+    lacking = [site for site in sites if site not in label_columns]
+    if lacking:
         conflict(f"the label {label} is missing at {listed(lacking)}, which cannot take part")
     predicted = merge_label(label, label_columns, conflict)
     images = [summary.image for summary in sites.values() if summary.image]

@@ -102,7 +102,8 @@ def _check_table(file: SchemaFile, classes: int) -> None:
         raise ValueError("it needs a column, and a label with two classes that is not among its columns")
     if classes > MAX_CLASSES:
         raise ValueError(f"its label has {classes:,} classes or levels; the maximum is {MAX_CLASSES:,}")
-    if repeated := [name for name, count in names.items() if count > 1]:
+    repeated = [name for name, count in names.items() if count > 1]
+    if repeated:
         raise ValueError(f"it has the column {repeated[0]!r} more than once")
     values = sum(column.width if isinstance(column, NumberColumn) else len(names_of(column)) for column in file.columns)
     if values > HARMLESS_LENGTH:

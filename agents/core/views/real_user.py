@@ -82,4 +82,7 @@ class RealUserView:
 
 def doubts_of_users(users: Iterable[RealUserView]) -> tuple[str, ...]:
     """Return a sentence for each doubt of each user, such as "lyon: its data have changed during the run"."""
-    return tuple(f"{user.user}: {text}" for user in users for code, text in DOUBTS.items() if code in user.doubts)
+    sentences = []
+    for user in users:
+        sentences += [f"{user.user}: {DOUBTS[code]}" for code in DOUBTS if code in user.doubts]
+    return tuple(sentences)

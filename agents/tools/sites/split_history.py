@@ -78,7 +78,8 @@ def _origin(scored: Sequence[_Scored], started: RunStarted, untrained: str) -> _
     """Return an entry of the run that has trained this run's first model, if the site has taken part in that."""
     base = started.base_model.sha256
     # Round 0 does not count, because unrelated runs begin with the same untrained model.
-    entries = [entry for entry in scored if entry.round and entry.model == base]
+    trained = [entry for entry in scored if entry.round > 0]
+    entries = [entry for entry in trained if entry.model == base]
     # The site has not scored that model if it was away then, or if the run was cancelled.
     if not entries and started.forked_from is not None:
         entries = [entry for entry in scored if entry.run == started.forked_from.run]
@@ -90,8 +91,10 @@ def _origin(scored: Sequence[_Scored], started: RunStarted, untrained: str) -> _
 def _split_of(origin: _Scored, folder: Path) -> Split:
     """Return the split with which the site has scored a model. Several runs can have had the same name."""
     records = [_read(path) for path in folder.glob("*.json")]
-    records = sorted((record for record in records if record.run == origin.run), key=lambda record: record.since)
-    if earlier := [record for record in records if record.since <= origin.time]:
+    records = [record for record in records if record.run == origin.run]
+    records.sort(key=lambda record: record.since)
+    earlier = [record for record in records if record.since <= origin.time]
+    if earlier:
         return earlier[-1].split
     # The site may have been upgraded later in that run, and has then recorded its positions.
     if records and records[0].split.by_position:

@@ -108,7 +108,9 @@ def _headers(table: Table, names: Sequence[str], setup: SiteSetup) -> dict[str, 
     """Return the table's own header for each of these names, unless the site's operator allows that column."""
     headers = dict(zip(with_columns(table, names, setup).columns, table.columns, strict=False))
     allowed = {*map(folded, setup.allowed)}
-    return {name: headers[name] for name in names if name in headers and folded(name) not in allowed}
+    checked = [name for name in names if folded(name) not in allowed]
+    # A sparse table has no header for a column of zeros.
+    return {name: headers[name] for name in checked if name in headers}
 
 
 def _withheld(name: str, header: str, kind: str) -> SiteProblemError:

@@ -12,13 +12,14 @@ import numpy as np
 import pandas as pd
 import pytest
 
+import fedbus
 from fedbus.agents.core.learning.scores import halves_of
 from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.tools.sites.doubts import doubts_of
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
-from fedbus.agents.tools.sites.site_data import read_site_examples, summary_of
+from fedbus.agents.tools.sites.site_data import read_site_examples
 from fedbus.agents.tools.sites.split_history import choose_split
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.sites.source import open_source
@@ -198,7 +199,13 @@ def test_several_rows_for_each_patient_reach_the_coordinator_as_a_code() -> None
     agree(lyon := site("lyon", pd.concat([people.assign(chol=people.chol + visit) for visit in range(4)])))
     assert "persons" in doubts(lyon, opened("study"))
     assert doubts(replace(lyon, keeps_scores=True), opened("quiet")) == ()
-    assert b"persons" not in summary_of(lyon)
+
+    Path("study.py").write_text(
+        "import numpy\ndef initial(): return {'w': numpy.zeros(1)}\n"
+        "def train(parameters, task): return parameters + 1\n"
+    )
+    run = fedbus.simulate(sites={"lyon": "lyon.csv"}, like=SCHEMA, code="study.py", rounds=1)
+    assert "lyon: the same persons are in its training data and its held-out data" in " ".join(run.report().warnings)
 
 
 def test_the_coordinator_keeps_doubts_and_sees_changes_at_sites_of_earlier_versions() -> None:
