@@ -1,6 +1,6 @@
 """Send the HTTP requests of a site or a helper, and tell the gateway's answers from those of a proxy.
 
-Sites and helpers run for months with nobody watching them. While a gateway restarts, the proxy before it can answer
+Sites and helpers run unattended for months. While a gateway restarts, the proxy in front of it can answer
 with any status: 404, a redirection to a login, or a maintenance page with 200. So a response counts only if it has the
 form in which the gateway writes it. Every other one means that the gateway is away, and the caller tries again.
 
@@ -41,7 +41,7 @@ MAX_RUNS = 16
 MAX_DOCUMENT_BYTES = 1 << 20
 """Largest task specification, and largest list of runs."""
 MAX_REFUSAL_BYTES = 1 << 16
-"""Bytes that are read of a refusal, whose code stands at its end."""
+"""Most bytes to read of a refusal. Its code is at the end."""
 SHOWN_CHARACTERS = 400
 """Characters of a refusal that an error quotes."""
 _MAX_MESSAGE_BYTES = 2 * MAX_EVENT_BYTES
@@ -78,7 +78,7 @@ class RequestRefusedError(FedbusError):
 
     @property
     def concerns_token(self) -> bool:
-        """Whether the token is wrong, has ended, or is for somebody else."""
+        """Whether the token is wrong, has ended, or has another role or name."""
         return self.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
 
@@ -110,7 +110,7 @@ class Retries:
         self._began = time.monotonic()
 
     async def pause(self, reason: str) -> None:
-        """Wait before the next attempt. The pauses begin anew after an attempt that lasted long."""
+        """Wait before the next attempt. The pauses start again after an attempt that lasted long."""
         if time.monotonic() - self._began > LONGEST_PAUSE_S:
             self._pause_s = FIRST_PAUSE_S
             self._log.over()

@@ -2,7 +2,7 @@
 
 A *vocabulary* is the JSON Schema of all messages that one version exchanges with sites and helpers. Versions up to the
 commit 09d6d0dc, called revision 1, reject every unknown type, field and value. ``first_vocabulary.json`` has their
-schemas, and never changes. Whatever is sent to such a version is reduced to it first, so a new field needs no care
+schemas, and never changes. The sender reduces each message for such a version to it, so a new field needs no care
 here. Later versions announce their revision, get whole messages, and reduce those to their own vocabulary.
 
 For example, ``{"run": "heart", "problem": "new_kind", "new_field": 3}`` becomes ``{"run": "heart", "problem":
@@ -40,7 +40,7 @@ FIRST_REVISION = 1
 """The revision of a site, helper or gateway that names none."""
 STAND_INS = ("failed", "metrics", "strategy_failed", "quorum")
 """Codes that replace an unknown problem or status, rejection, failure of a round, and reason to close a round. The
-rules treat each like most others of its kind. To leave the code out would say that there is no problem."""
+rules treat each like most others of its kind. A missing code would mean that there is no problem."""
 Schema = Mapping[str, Any]
 
 _TYPES: dict[str, tuple[type, ...]] = {

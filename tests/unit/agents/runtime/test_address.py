@@ -1,0 +1,52 @@
+"""A client trusts the same authorities on every version of Python."""
+
+from __future__ import annotations
+
+import contextlib
+import ssl
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from fedbus.agents.runtime.address import Address
+
+
+def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext, host: str) -> None:
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    asking = client.wrap_bio(to_client, to_server, server_hostname=host)
+    answering = server.wrap_bio(to_server, to_client, server_side=True)
+    for side in (asking, answering):
+        with contextlib.suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    asking.do_handshake()
+
+
+def test_the_authority_of_a_corporate_proxy_is_trusted_although_it_is_careless(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    (tmp_path / "san").write_text("subjectAltName=DNS:fl.example")
+    # The authority lacks the extension keyUsage, which RFC 5280 demands.
+    for command in (
+        f"req -x509 {key} -subj /CN=proxy -keyout ca.key -out ca.pem",
+        f"req {key} -subj /CN=fl.example -keyout key.pem -out csr.pem",
+        "x509 -req -in csr.pem -CA ca.pem -CAkey ca.key -CAcreateserial -extfile san -out cert.pem",
+    ):
+        subprocess.run(["openssl", *command.split()], cwd=tmp_path, check=True, capture_output=True)
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(tmp_path / "cert.pem", tmp_path / "key.pem")
+    default_context = ssl.create_default_context
+
+    def as_in_python_3_13(cafile: Path) -> ssl.SSLContext:
+        context = default_context(cafile=cafile)
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    with pytest.raises(ssl.SSLCertVerificationError):
+        shake_hands(as_in_python_3_13(tmp_path / "ca.pem"), server, "fl.example")
+    monkeypatch.setattr(ssl, "create_default_context", as_in_python_3_13)
+    client = Address("https://fl.example", authority=tmp_path / "ca.pem").http_tls()
+    shake_hands(client, server, "fl.example")
+    with pytest.raises(ssl.SSLCertVerificationError, match="Hostname mismatch"):
+        shake_hands(client, server, "other.example")

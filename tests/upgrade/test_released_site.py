@@ -1,0 +1,99 @@
+"""A site of the commit 09d6d0dc keeps working with today's coordinator, and today's site with that of 09d6d0dc."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+
+import pytest
+
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated
+from tests.commands.conftest import Running, Shell
+from tests.commands.conftest import command_forks as command_forks
+from tests.commands.conftest import shell as shell
+from tests.commands.federation import STUDY, Federation, only, patients
+from tests.conftest import BuiltOnce, wait_for
+from tests.upgrade.releases import Version, released
+
+pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
+CODE = ("--code", "study.py")
+
+
+@pytest.fixture
+def old(built_once: BuiltOnce) -> Version:
+    """Return the first release with sites."""
+    return released("09d6d0dc", built_once)
+
+
+async def start(shell: Shell, version: Version, *words: str) -> Running:
+    return await shell.start_program(*version.program, *words, **version.environment)
+
+
+async def join(federation: Federation, version: Version, name: str, *options: str) -> Running:
+    words = ("--token", federation.tokens[name], "--data", f"{name}.csv", "-o", name, *options)
+    site = await start(federation.shell, version, "site", "join", federation.url, *words)
+    await site.says("is connected")
+    return site
+
+
+async def test_a_released_site_trains_beside_one_of_today_and_its_folder_continues(shell: Shell, old: Version) -> None:
+    federation, folder = await Federation.of(shell, "bern", "lyon"), shell.folder
+
+    # The suggested model for tables, whose schema and artifacts come from today's version.
+    bern, lyon = await asyncio.gather(join(federation, old, "bern"), federation.join("lyon"))
+    await shell.run("site", "schema", "--label", "ill")
+    await federation.start("table", "--like", "schema.json", "--rounds", "2")
+    events = await federation.until("table")
+    assert [each.updates for each in only(ModelPublished, events)] == [2, 2]
+    assert only(ModelEvaluated, events)[-1].users == ("bern", "lyon")
+    for site in (bern, lyon):
+        await site.says("table: the model of round 2 is in")
+        await site.stop()
+    models = [(folder / name / "table/model/parameters.f32").read_bytes() for name in ("bern", "lyon")]
+    assert models[0] == models[1]
+
+    # Own code in a masked run, with a loss below zero and a criterion that the released site does not know.
+    study = STUDY.replace('{"accuracy":', '{"spread": float(np.std(logits)), "accuracy":')
+    (folder / "study.py").write_text(study.replace("y * logits).mean()}", "y * logits).mean() - 0.65}"))
+    bern, lyon = await asyncio.gather(join(federation, old, "bern", *CODE), federation.join("lyon", *CODE))
+    await federation.start("masked", *CODE, "--rounds", "2", "--masked", "--min-users", "2", "--best-by", "max:spread")
+    events = await federation.until("masked")
+    assert [each.updates for each in only(ModelPublished, events)] == [2, 2]
+    assert only(ModelEvaluated, events)[-1].updated.metrics["loss"] < 0
+    await bern.says("masked: the model of round 2 is in")
+
+    # The hospital upgrades in the middle of a run.
+    (hold := folder / "hold-bern-2").touch()
+    await federation.start("upgraded", *CODE, "--rounds", "3")
+    await wait_for((folder / "held-bern-2").exists, within_s=60)
+    await bern.stop()
+    hold.unlink()
+    bern = await federation.join("bern", *CODE)
+    events = await federation.until("upgraded")
+    assert [each.updates for each in only(ModelPublished, events)] == [2, 2, 2]
+    assert [each.round for each in only(UserEvaluated, events) if each.user == "bern" and each.score] == [0, 1, 2, 3]
+    await bern.says("upgraded: the model of round 3 is in")
+
+
+async def test_a_site_of_today_trains_with_a_released_coordinator(shell: Shell, old: Version) -> None:
+    async def run(*words: str) -> str:
+        command = await start(shell, old, *words)
+        assert await command.ended(within_s=90) == 0, command.said
+        return command.said
+
+    federation = Federation(shell, await start(shell, old, "up", "--port", "0", "--nats-port", "0"))
+    await federation.up.says("Start a run")
+    invitation = re.search(r"fedbus site join (\S+) --token (\S+)", await run("site", "invite", "bern"))
+    federation.url, federation.tokens["bern"] = invitation.groups()
+    patients(0).to_csv(shell.folder / "bern.csv", index=False)
+    bern = await federation.join("bern")
+    assert "the classes are 0, 1" in await run("site", "schema", "--label", "ill")
+    await bern.stop()
+
+    # The released version would need torch for a suggested model, and that takes long.
+    (shell.folder / "study.py").write_text(STUDY)
+    bern = await federation.join("bern", *CODE, "--run", "heart")
+    await run("run", "start", "--name", "heart", "--sites", "all", *CODE, "--rounds", "2", "--start-round")
+    assert await bern.ended(within_s=90) == 0, bern.said
+    assert "round 2 at this site: accuracy" in bern.said
+    assert "the model of round 2 is in" in bern.said
