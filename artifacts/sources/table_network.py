@@ -6,20 +6,18 @@ docs/published_tables.md measures the network.
 
 from __future__ import annotations
 
-import numpy as np
 import torch
 from torch import nn
 
 from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.schema import CategoryColumn, DateColumn, NumberColumn, Scaling, TableSchema
+from fedbus.data.tables.filled_gaps import GAP_TOLERANCE, encoded_gaps
+from fedbus.data.tables.schema import DateColumn, NumberColumn, Scaling, TableSchema
 
 HIDDEN_WIDTH = 64
 """Width of the hidden layer. Twice as many units are hardly better, and double the size of an update."""
 KNOTS = (-1.5, -1.0, -0.5, 0.0, 0.5, 1.0, 1.5)
 """Centres of a number's bins, after asinh. The outer ones are 2.1 deviations from the mean, and include the tails."""
 KNOT_DISTANCE = KNOTS[1] - KNOTS[0]
-GAP_TOLERANCE = 1e-6
-"""Distance from a column's gap value within which a value counts as a gap. It covers the rounding of float32."""
 
 
 class TableFeatures(nn.Module):
@@ -39,7 +37,7 @@ class TableFeatures(nn.Module):
 
     def __init__(self, table: TableSchema, scaling: Scaling | None, *, has_bins: bool) -> None:
         super().__init__()
-        gaps = _encoded_gaps(table, scaling)
+        gaps = encoded_gaps(table, scaling)
         binned = number_positions(table) if has_bins else []
         self.width = len(table.value_names) + len(gaps) + len(binned) * len(KNOTS)
         # The schema determines these tensors, so they are no weights of the model.
@@ -87,19 +85,3 @@ def number_positions(table: TableSchema) -> list[int]:
         if isinstance(column, NumberColumn | DateColumn)
         for position in range(span.start, span.stop)
     ]
-
-
-def _encoded_gaps(table: TableSchema, scaling: Scaling | None) -> dict[int, float]:
-    """Return the value that the model gets for a gap, by position. A category needs none: its values are all 0 then."""
-    gaps = {}
-    for column, span in positions_of(table.columns):
-        if isinstance(column, CategoryColumn) or column.gap is None:
-            continue
-        # Rows are stored as float32 before they are standardised, so a gap does not become exactly 0.
-        stored = float(np.float32(column.gap))
-        for position in range(span.start, span.stop):
-            if scaling is None:
-                gaps[position] = stored
-            else:
-                gaps[position] = (stored - scaling.mean[position]) / scaling.deviation[position]
-    return gaps

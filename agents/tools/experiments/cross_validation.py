@@ -31,6 +31,7 @@ from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_da
 from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples, standardise
 from fedbus.data.splits import Counts, Owner, counts_of, folds_of, total_of
+from fedbus.data.tables.filled_gaps import encoded_gaps, with_gaps_of
 from fedbus.data.wording import some_of
 
 DEFAULT_FOLDS = 5
@@ -110,7 +111,8 @@ def plan_folds(
     for number, group in enumerate(groups, 1):
         trained = examples.at(at for at, owner in enumerate(owners) if owner not in group)
         parts = [trained, examples.at(at for at, owner in enumerate(owners) if owner in group)]
-        parts = standardise(parts) if is_scaled_here else parts
+        if is_scaled_here:
+            parts = _standardised_anew(parts)
         place = folder / str(number)
         for name, part in zip((USERS, HELD_OUT), parts, strict=True):
             header = dataset.manifest.model_copy(update={"scaling": part.scaling, "skipped": ()})
@@ -128,7 +130,7 @@ def plan_folds(
 def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool]:
     """Return the examples of both prepared parts, and whether each fold has to standardise them anew.
 
-    A scaling that was measured on the training part is undone. One that came from an earlier dataset is kept.
+    It has to if the scaling was measured on the training part. A scaling that came from an earlier dataset is kept.
     """
     parts, manifest = [dataset], dataset.manifest
     if (sources.held_out or sources.users.name == USERS) and (sources.evaluated_on / MANIFEST_NAME).is_file():
@@ -154,12 +156,28 @@ def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool
     )
     if scaling is None:
         return examples, False
-    original = values * np.array(scaling.deviation) + np.array(scaling.mean)
-    unscaled = replace(examples, values=original.astype(np.float32))
     # If the training part gives the same scaling again, the scaling was measured on it.
-    (rescaled,) = standardise([unscaled.at(range(len(dataset)))])
+    (rescaled,) = standardise([_unscaled(examples.at(range(len(dataset))))])
     is_scaled_here = np.allclose(rescaled.values, dataset.examples, atol=_SAME_SCALING)
-    return (unscaled, True) if is_scaled_here else (examples, False)
+    return examples, is_scaled_here
+
+
+def _unscaled(examples: Examples) -> Examples:
+    """Return standardised examples with their original values."""
+    assert examples.scaling is not None
+    original = examples.values * np.array(examples.scaling.deviation) + np.array(examples.scaling.mean)
+    return replace(examples, values=original.astype(np.float32))
+
+
+def _standardised_anew(parts: Sequence[Examples]) -> list[Examples]:
+    """Standardise the parts of a fold by the first one. Gaps keep their value, because all folds share one model."""
+    table = parts[0].table
+    gaps = encoded_gaps(table, parts[0].scaling) if table else {}
+    rescaled = standardise([_unscaled(part) for part in parts])
+    return [
+        replace(new, values=with_gaps_of(old.values, new.values, gaps))
+        for old, new in zip(parts, rescaled, strict=True)
+    ]
 
 
 def _count(folds: int | str, users: int) -> int:

@@ -7,9 +7,11 @@ import fedbus
 from fedbus.agents.runtime.run_control.data_defaults import users_in
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.experiments.cross_validation import plan_folds
-from fedbus.data.dataset import load_dataset
+from fedbus.agents.tools.experiments.cross_validation import _standardised_anew, plan_folds
+from fedbus.data.dataset import ImageEntry, load_dataset
 from fedbus.data.errors import PartitionError
+from fedbus.data.examples import Examples
+from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSchema
 from fedbus.run_settings import WrongArgumentError, request_of
 from tests.run_options import run_in_python
 
@@ -46,6 +48,18 @@ def test_the_folder_of_prepared_data_stands_for_them(tmp_path):
     assert request_of({}, str(data.folder), "model") == request_of({}, data.folder / "users", "model") == expected
     with pytest.raises(WrongArgumentError, match="does not exist"):
         request_of({}, tmp_path / "vists.csv", "model")
+
+
+def test_gaps_keep_the_value_that_the_model_knows_when_a_fold_is_scaled_anew():
+    table = TableSchema(
+        columns=(NumberColumn(name="dose", low=0, high=9, gap=4),), label=ClassLabel(name="ill", classes=("no", "yes"))
+    )
+    entries = [ImageEntry(id=str(at), source="") for at in range(4)]
+    scaling = Scaling(mean=(4,), deviation=(2,), columns=("dose",))
+    doses = np.array([[0], [1], [2], [0]], np.float32)
+    (part,) = _standardised_anew([Examples(doses, entries, columns=("dose",), scaling=scaling, table=table)])
+    assert part.scaling.mean == (5.5,)
+    assert part.values[:, 0].tolist() == pytest.approx([0, 0.3015, 1.5076, 0], abs=1e-4)
 
 
 @pytest.mark.large

@@ -1,0 +1,39 @@
+"""Recognise filled gaps among the encoded values of a table. They have the value of their column's `gap`."""
+
+from __future__ import annotations
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.schema import CategoryColumn, Scaling, TableSchema
+
+GAP_TOLERANCE = 1e-6
+"""Distance from a column's gap value within which a value counts as a gap. It covers the rounding of float32."""
+
+
+def encoded_gaps(table: TableSchema, scaling: Scaling | None) -> dict[int, float]:
+    """Return the value that the model gets for a gap, by position. A category needs none: its values are all 0 then."""
+    gaps = {}
+    for column, span in positions_of(table.columns):
+        if isinstance(column, CategoryColumn) or column.gap is None:
+            continue
+        # Rows are stored as float32 before they are standardised, so a gap does not become exactly 0.
+        stored = float(np.float32(column.gap))
+        for position in range(span.start, span.stop):
+            if scaling is None:
+                gaps[position] = stored
+            else:
+                gaps[position] = (stored - scaling.mean[position]) / scaling.deviation[position]
+    return gaps
+
+
+def with_gaps_of(
+    original: NDArray[np.float32], rescaled: NDArray[np.float32], gaps: dict[int, float]
+) -> NDArray[np.float32]:
+    """Return rescaled rows [n, values] whose gaps keep their original value, so that a model still recognises them."""
+    values = rescaled.copy()
+    for position, gap in gaps.items():
+        is_gap = np.abs(original[:, position] - np.float32(gap)) < GAP_TOLERANCE
+        values[is_gap, position] = gap
+    return values
