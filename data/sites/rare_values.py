@@ -76,7 +76,9 @@ def _scaled(value: float, scaling: Scaling | None, positions: slice) -> NDArray[
     values = np.full(positions.stop - positions.start, value, np.float32)
     if scaling is None:
         return values
-    return ((values - np.array(scaling.mean[positions])) / np.array(scaling.deviation[positions])).astype(np.float32)
+    mean = np.array(scaling.mean[positions])
+    deviation = np.array(scaling.deviation[positions])
+    return np.asarray((values - mean) / deviation, np.float32)
 
 
 def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, min_count: int) -> None:

@@ -10,6 +10,7 @@ import pytest
 from fedbus.agents.core.labels.labels import MAX_DATA_BYTES, MAX_DROPPED, fitting
 from fedbus.agents.core.schemas import events, protection, results
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
+from fedbus.agents.core.schemas.real_users import DOUBTS
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LabellingSpec, RunConfig, TrainingSpec
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
 from fedbus.bus.client import Bus
@@ -165,7 +166,8 @@ SPECIAL: dict[str, dict[str, Any]] = {
     "update.submitted": {"base_model": "f" * 64},
     "model.published": {"model": REF},
     "model.evaluated": {"model": "f" * 64, "users": (NAME,) * events.MAX_SITES},
-    "user.joined": REAL_USER | {"attempt": events.MAX_JOINS, "held_out": results.LARGEST_COUNT, "column": TEXT[:200]},
+    "user.joined": REAL_USER
+    | {"attempt": events.MAX_JOINS, "held_out": results.LARGEST_COUNT, "column": TEXT[:200], "doubts": tuple(DOUBTS)},
     "user.evaluated": REAL_USER | {"model": "f" * 64, "score": SCORE, "alone": SCORE, "sums": REF},
     "evaluation.failed": {"model": "f" * 64},
     "round.closed": {"reason": "deadline"},
