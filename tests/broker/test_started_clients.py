@@ -11,7 +11,7 @@ from websockets.asyncio.server import ServerConnection, serve
 from websockets.http11 import Request, Response
 
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.tools.cli.stall_diagnosis import StartedClients, reason_in
+from fedbus.agents.tools.cli.started_clients import StartedClients, reason_in
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import client_commands
 from fedbus.agents.tools.system.processes import supervisor

@@ -49,7 +49,7 @@ from fedbus.agents.tools.cli.run_options import check_labeller, print_defaults, 
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.serve import given_clients
 from fedbus.agents.tools.cli.shared_options import Threads
-from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
+from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
 from fedbus.agents.tools.starting.preparer import RunPreparer, check_sources

@@ -26,7 +26,7 @@ from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.options import option_of
 from fedbus.agents.tools.cli.serve import DashboardPort, given_clients
 from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Threads
-from fedbus.agents.tools.cli.stall_diagnosis import StartedClients
+from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import System

@@ -28,7 +28,8 @@ from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Store, Threads
-from fedbus.agents.tools.cli.stall_diagnosis import StartedClients, report_stalled_runs
+from fedbus.agents.tools.cli.stall_diagnosis import report_stalled_runs
+from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import ClientMix, ClientMixError, parse_clients

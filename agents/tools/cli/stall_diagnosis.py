@@ -1,16 +1,13 @@
 """Find out why a run does not advance: a missing agent, helper or client, a full disk, late labels or no round.
 
-``StallDiagnosis`` examines one run, ``report_stalled_runs`` all open runs of ``fedbus up``, and ``StartedClients`` the
-logs of the clients that a command has started.
+``StallDiagnosis`` examines one run, and ``report_stalled_runs`` all open runs of ``fedbus up``.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import logging
-import os
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from pathlib import Path
@@ -25,7 +22,6 @@ from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.address import TRYING_AGAIN
 from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, STORAGE, delays_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, site_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
@@ -33,7 +29,6 @@ from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.agents.tools.cli.console import print_notice
 from fedbus.agents.tools.cli.event_lines import awaited_helpers
 from fedbus.agents.tools.system import AGENTS
-from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -75,12 +70,6 @@ MAX_RUNS = 10
 """Maximum number of open runs to diagnose, because each diagnosis reads all events of its run. The oldest runs are left
 out."""
 log = logging.getLogger(__name__)
-LOG_POLL_S = 1.0
-"""Seconds between two looks at the logs."""
-REPORT_AFTER_S = 4.0
-"""Seconds after which a client that cannot join is reported. A restarting gateway is usually back sooner."""
-TAIL_BYTES = 4096
-"""Bytes read from the end of a log to find its last line, which has a few hundred."""
 
 
 def awaited(view: RunView) -> tuple[str, ...]:
@@ -460,66 +449,3 @@ async def report_stalled_runs(settings: BusSettings, no_client: str, logs: Path,
         except FedbusError as error:
             log.warning("cannot check the open runs: %s", error.message)
             await asyncio.sleep(REPORT_S)
-
-
-class StartedClients:
-    """The clients that this process started. Each writes a log in the folder ``logs``.
-
-    ``none_started`` is reported if no client is connected and ``mix`` is empty.
-    """
-
-    def __init__(self, mix: ClientMix, logs: Path, *, none_started: str = NO_CLIENT) -> None:
-        self._none_started = none_started
-        self._mix = mix
-        self._logs = logs
-        self._started_at = time.time()
-
-    @property
-    def none_joined(self) -> str:
-        """The line to report if no client is connected."""
-        if self._mix == ClientMix():
-            return self._none_started
-        return f"no client has joined yet; waiting for {self._mix}, with logs in {self._logs}"
-
-    def failing(self) -> dict[str, str]:
-        """Return the native clients that cannot join the gateway now, each with the reason in its log."""
-        names = (f"native-{number}" for number in range(1, self._mix.native + 1))
-        return {name: reason for name in names if (reason := self._reason(self._logs / f"{name}.log"))}
-
-    def _reason(self, log: Path) -> str:
-        with contextlib.suppress(OSError), log.open("rb") as file:
-            # Ignore a log that was last written before this start.
-            if os.fstat(file.fileno()).st_mtime >= self._started_at:
-                file.seek(max(0, file.seek(0, os.SEEK_END) - TAIL_BYTES))
-                return reason_in(file.read().decode(errors="replace"))
-        return ""
-
-    async def report_failures(self, report: Callable[[str], None]) -> None:
-        """Report clients that cannot join for ``REPORT_AFTER_S`` seconds, once for each reason, until cancelled."""
-        since: dict[str, float] = {}
-        reported: set[str] = set()
-        while True:
-            await asyncio.sleep(LOG_POLL_S)
-            failing, now = self.failing(), time.monotonic()
-            since = {name: since.get(name, now) for name in failing}
-            if not failing:
-                reported.clear()
-            for name, reason in failing.items():
-                if now - since[name] >= REPORT_AFTER_S and reason not in reported:
-                    reported.add(reason)
-                    report(f"{name}: {reason}")
-
-
-def reason_in(log: str) -> str:
-    """Return why a client cannot join its gateway, or an empty string if it can.
-
-    As long as a client cannot join, the last line of its log ends with ``TRYING_AGAIN``.
-    """
-    lines = log.splitlines()
-    line = lines[-1] if lines else ""
-    if line.startswith("{"):
-        with contextlib.suppress(ValueError):
-            line = str(json.loads(line).get("message", ""))
-    if not line.endswith(TRYING_AGAIN):
-        return ""
-    return line.rpartition("WARNING: ")[2].removesuffix(TRYING_AGAIN)
