@@ -122,7 +122,7 @@ def _note_argument(plan: ServerPlan, name: str, value: Any) -> None:
 
 def _strategy_names(nodes: list[ast.AST]) -> tuple[dict[str, str], set[str]]:
     """Return Flower's strategies by the names under which they are imported, and the app's subclasses of them."""
-    flower = {}
+    flower: dict[str, str] = {}
     for node in nodes:
         if isinstance(node, ast.ImportFrom) and re.match(r"flwr\..*strategy", node.module or ""):
             flower |= {alias.asname or alias.name: alias.name for alias in node.names}
