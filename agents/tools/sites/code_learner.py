@@ -23,6 +23,7 @@ from fedbus.agents.runtime.own_code.results import layout_of, update_in
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source
 from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
 from fedbus.agents.tools.sites.seed_secret import seeds_for
+from fedbus.agents.tools.sites.split_history import read_split
 
 Check = Callable[[], None]
 Sizes = tuple[int | None, int | None]
@@ -108,6 +109,9 @@ class CodeLearner:
             labels = [_labels_of(training), _labels_of(held_out)]
             return process.call("take", check, training=training.examples, held_out=held_out.examples, labels=labels)
         check_options(setup, process)
+        # Earlier versions had no secret. With one, a random split would change in a run that began with them.
+        began_without_secret = read_split(self._run).by_position
+        secret = b"" if began_without_secret else setup.secret
         return process.call(
             "load",
             check,
@@ -115,7 +119,7 @@ class CodeLearner:
             held_out=setup.held_out and str(setup.held_out.absolute()),
             node_config=dict(setup.node_config),
             # This seed is the same in all runs, so that a random split holds out the same examples after `--from`.
-            **seeds_for(setup.secret, 0, "load"),
+            **seeds_for(secret, 0, "load"),
         )
 
     def _seeds(self, seed: int, *facts: object) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.agents.tools.sites.opening import open_learner
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.agents.tools.sites.seed_secret import SECRET_FILE, with_secret
+from fedbus.agents.tools.sites.split_history import choose_split
 from tests.builders import BASE_REF
 from tests.commands.federation import only
 from tests.own_code import opened, run_of, task
@@ -101,6 +102,18 @@ def test_a_secret_changes_every_random_number_and_survives_a_restart(study, tmp_
     (tmp_path / SECRET_FILE).write_text("")
     assert with_secret(public, tmp_path) == public
     assert "the coordinator can compute" in caplog.text
+
+
+def test_a_run_that_began_before_the_upgrade_keeps_its_random_split(study, tmp_path):
+    with opened(study(NOISY)) as (learner, base):
+        before = learner.train(base, task()).delta[:5]
+    setup = study(NOISY, secret=b"made up")
+    run = run_of(setup)
+    (work := tmp_path / ".work-of-an-earlier-version").mkdir()
+    run = replace(run, split_file=choose_split(tmp_path / "sent.jsonl", work, run.started, ""))
+    with contextlib.closing(open_learner(setup, run)) as learner:
+        after = learner.train(base, task()).delta[:5]
+    assert (after == before).tolist() == [False, True, False, False, False]
 
 
 def test_another_run_has_other_noise_but_the_same_random_split(study):
