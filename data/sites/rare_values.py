@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.sites.summary import FEW_VALUES
 from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.schema import SPREAD, CategoryColumn, QuantityLabel, Scaling, TableSchema
+from fedbus.data.tables.schema import SPREAD, CategoryColumn, NumberColumn, QuantityLabel, Scaling, TableSchema
 
 Values = NDArray[np.floating[Any]]
 _WIDEST_CORE = 10
@@ -44,8 +44,9 @@ def merge_rare_inputs(
             _merge_categories(blocks, _scaled(0, scaling, positions), _scaled(1, scaling, positions), min_count)
         else:
             gaps = _scaled(np.nan if column.gap is None else column.gap, scaling, positions)
+            has_codes = isinstance(column, NumberColumn) and bool(column.gap_codes)
             for index, gap in enumerate(gaps):
-                _merge_with_gaps([block[:, index] for block in blocks], gap, min_count)
+                _merge_with_gaps([block[:, index] for block in blocks], gap, min_count, has_codes=has_codes)
         if not np.array_equal(before, blocks[0]):
             changed.append(column.name)
     return changed
@@ -105,7 +106,7 @@ def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, m
         block[:] = np.where(categories[:, None] == np.arange(len(unset)), is_set, unset)
 
 
-def _merge_with_gaps(columns: Sequence[Values], gap: np.float32, min_count: int) -> None:
+def _merge_with_gaps(columns: Sequence[Values], gap: np.float32, min_count: int, *, has_codes: bool) -> None:
     """Merge the numbers of one position. Gaps and other rows each become either none or at least `min_count`."""
     are_gaps = [np.isclose(column, gap, rtol=_GAP_TOLERANCE, atol=_GAP_TOLERANCE) for column in columns]
     ranked = np.sort(columns[0][~are_gaps[0]])
@@ -114,10 +115,14 @@ def _merge_with_gaps(columns: Sequence[Values], gap: np.float32, min_count: int)
             column[:] = gap
         return
     has_enough_gaps = np.count_nonzero(are_gaps[0]) >= min_count
+    # Scores should be those of the exported model, which gets the schema's gap. That is harmless if the gap is a
+    # usual number and no code can make it mark a guessed value.
+    is_usual_gap = len(ranked) >= min_count and ranked[min_count - 1] <= gap <= ranked[-min_count] and not has_codes
     for column, is_gap in zip(columns, are_gaps, strict=True):
         column[is_gap] = ranked[len(ranked) // 2]
         column[:] = _merged_numbers(column, ranked, min_count, _INPUT_REACH)
-        if has_enough_gaps:
+        is_held_out = column is not columns[0]
+        if has_enough_gaps or (is_held_out and is_usual_gap):
             column[is_gap] = gap
 
 

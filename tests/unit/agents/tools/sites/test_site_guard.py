@@ -178,7 +178,7 @@ def test_no_input_singles_out_fewer_than_ten_rows(attack: str, monkeypatch: pyte
     lyon = whole(RARE.assign(ill2=with_rare([0, 1], 7)))
     assert rarest(replace(lyon, min_count=1)) <= 3
     if attack in ("gap", "gap code"):
-        assert np.abs(read_examples(lyon, code_run())[0].examples).max() < 3
+        assert np.abs([part.examples for part in read_examples(lyon, code_run())]).max() < 3
     else:
         assert rarest(lyon) >= 10
 
