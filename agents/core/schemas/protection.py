@@ -6,7 +6,6 @@ In a protected run, clients mask their updates. The server gets only the sum of 
 
 from __future__ import annotations
 
-import hashlib
 from typing import Annotated, Any, Literal
 
 from pydantic import Field, StringConstraints, field_validator
@@ -180,11 +179,6 @@ class HelpedRuns(Frozen):
     """The open runs that name a helper, oldest first."""
 
     runs: tuple[Name, ...] = Field(max_length=MAX_LISTED_RUNS)
-
-    @property
-    def digest(self) -> str:
-        """SHA-256 of the list as JSON, with which a helper asks the gateway to wait for a change."""
-        return hashlib.sha256(self.model_dump_json().encode()).hexdigest()
 
 
 class TaskProtection(Frozen):
