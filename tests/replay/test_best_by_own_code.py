@@ -43,6 +43,12 @@ def test_the_report_names_the_best_round(run_with, tmp_path, means, best_by, bes
     assert best.split(",")[0] in (tmp_path / "model/README.md").read_text()
 
 
+def test_sites_are_compared_by_the_criterion_although_the_first_model_has_no_score(run_with):
+    report = run_with("{'rmse': 12 / task.round}", best_by="min:rmse").report()
+    assert report.metric.of(report.real_users[0].together) == 3
+    assert report.real_users[0].alone_round == 4
+
+
 def test_a_named_mean_stops_a_run_at_a_target_above_one(run_with):
     run = run_with("{'bleu': 10 * task.round}", best_by="max:bleu", stop_at=20)
     assert run.view.finished.reason.startswith("round 2 has reached the target of 20: bleu is 20")

@@ -67,6 +67,13 @@ export function metricBy(criterion: string, kind: string): Metric {
   return { ...metric, name: name === '' ? `mean ${metric.name}` : `${metric.name} of ${displayName(name)}` };
 }
 
+/**
+ * Return the words that say on which examples a criterion was measured. A named mean of own code gets none, because it
+ * can come from the training.
+ */
+export const measuredOn = (criterion: string, examples: string): string =>
+  isNamed(criterion) ? '' : ` on ${examples}`;
+
 /** Return whether a change is a gain or a loss. A change that is written as zero is neither. */
 export function toneOf(metric: Metric, change: number): 'gain' | 'loss' | undefined {
   if (metric.isLessBetter === null || metric.change(Math.abs(change)) === metric.change(0)) return undefined;

@@ -249,7 +249,9 @@ class RunReport(Frozen):
     @property
     def metric(self) -> Measure:
         """The main measure: accuracy or R². With real users, it is their ``leading_measure``."""
-        score = self.base or next((user.together for user in self.real_users if user.together), None)
+        # The base model has no measures if own code could not evaluate it.
+        scores = (self.base, *(user.together for user in self.real_users))
+        score = next((each for each in scores if each and each.measures()), None)
         if not (score and self.real_users):
             return metric_of(self.kind)
         return leading_measure(Criterion.parse(self.best_by), score)
@@ -374,7 +376,10 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
 def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -> RealUserReport:
     scores = user.scores
     newest = max(scores, default=0)
-    best = user.best_alone(leading_measure(criterion, pooled or scores[newest])) if scores else None
+    best = None
+    if scores:
+        typical = pooled if pooled and pooled.measures() else scores[newest]
+        best = user.best_alone(leading_measure(criterion, typical))
     return RealUserReport(
         **{key: getattr(user, key) for key in ("user", "examples", "held_out", "problem", "why_no_scores", "excused")},
         base=scores.get(0),

@@ -20,7 +20,7 @@ import { processedLabel, settingsOf } from '../../runs/settings_table';
 import { computationStart, explainRound, secondsBetween, secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
 import { ageOf, learningRateText, megabytes, quantity, roundName, stateOf, toSignificant, workerOf } from '../format';
-import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
+import { errorText, furtherCriterion, measuredOn, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { ClassMeasures } from '../parts/class_measures';
 import { Card, Chip, ExternalText, Figure, Heading, Link, markedIn, Notice } from '../parts/elements';
@@ -96,7 +96,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
             <Change
               key={criterion}
               metric={metricBy(criterion, view.kind)}
-              label={`${metricBy(criterion, view.kind).name} on held-out ${things} after this round`}
+              label={`${metricBy(criterion, view.kind).name}${measuredOn(criterion, `held-out ${things}`)} after this round`}
               value={valueIn(round.score, criterion, view.best_by)}
               before={areComparable(view, number - 1, number) ? valueIn(before, criterion, view.best_by) : null}
             />

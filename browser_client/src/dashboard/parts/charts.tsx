@@ -10,7 +10,7 @@ import { duration, formatSeconds } from '../../runs/durations';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { capital, toDecimals } from '../format';
-import { criteriaOf, metricBy, reportedCriteria, thingsOf } from '../metric';
+import { criteriaOf, measuredOn, metricBy, reportedCriteria, thingsOf } from '../metric';
 import { Card, Choice } from './elements';
 import { Head } from './tables';
 import uPlot from 'uplot';
@@ -230,19 +230,15 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
   const end = axis === 'round' ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
   const things = thingsOf(view.kind);
   const hasSecond = criterion !== 'loss' && reportedCriteria(view).includes('loss');
-  const chart = (
-    name: string,
-    colour: string,
-    format: (value: number) => string,
-    points: readonly (readonly [number, number])[],
-    own: Curve['points'] = [],
-  ) => {
+  const chart = (shown: string, colour: string, format: (value: number) => string, own: Curve['points'] = []) => {
+    const name = capital(metricBy(shown, view.kind).name);
+    const points = modelCurve(view, axis, shown);
     // Repeat the base model's value at every point, so that the legend always shows it beside the latest model.
     const all = [...new Set([0, ...points.map(([x]) => x), end ?? 0])];
     const base = points[0]?.[0] === 0 ? all.map((x) => [x, points[0]![1]] as const) : [];
     return (
       <LineChart
-        title={`${name}${own.length > 0 ? '' : ` on held-out ${things}`} by ${axis}`}
+        title={`${name}${own.length > 0 ? '' : measuredOn(shown, `held-out ${things}`)} by ${axis}`}
         xLabel={axis}
         end={end}
         format={format}
@@ -265,14 +261,8 @@ export function Curves({ view }: { view: RunView }): JSX.Element {
       }
     >
       <div class="charts" id="curves">
-        {chart(
-          capital(metric.name),
-          'accent',
-          metric.text,
-          modelCurve(view, axis, criterion),
-          criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [],
-        )}
-        {hasSecond && chart('Loss', 'second', (value) => toDecimals(value, 2), modelCurve(view, axis, 'loss'))}
+        {chart(criterion, 'accent', metric.text, criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [])}
+        {hasSecond && chart('loss', 'second', (value) => toDecimals(value, 2))}
       </div>
     </Card>
   );

@@ -16,7 +16,7 @@ import { formatSeconds } from '../../runs/durations';
 import { ownAccuracyByRound, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
 import { counted, NONE, quantity, roundName, roundsText } from '../format';
-import { errorText, type Metric, metricBy, metricOf, reportedCriteria, thingsOf, toneOf } from '../metric';
+import { errorText, measuredOn, type Metric, metricBy, metricOf, reportedCriteria, thingsOf, toneOf } from '../metric';
 import { Figure } from './elements';
 import { VisitorFigures } from './visitors';
 
@@ -49,7 +49,7 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
   const guess = details !== null && has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
   const result = (criterion: string): JSX.Element => {
     const measure = metricBy(criterion, kind);
-    const label = `${measure.name} on ${on(latest)}${ofModel(latest?.round)}`;
+    const label = `${measure.name}${measuredOn(criterion, on(latest))}${ofModel(latest?.round)}`;
     const before = valueOf(base, criterion);
     const guessed = guess?.values.get(criterion) ?? null;
     // Random weights can be far below a guess, and a gain over them would flatter a model that has learned nothing.
@@ -64,7 +64,8 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
       <Change metric={measure} label={label} value={valueOf(latest, criterion)} before={hasChange ? before : null} />
     );
   };
-  const ofClasses = details !== null && view.has.classes ? classFigures(view, details, hasChange) : [];
+  const isBaseUseful = (valueOf(base, 'accuracy') ?? 0) >= (guess?.values.get('accuracy') ?? 0);
+  const ofClasses = details !== null && has.classes ? classFigures(view, details, hasChange && isBaseUseful) : [];
   const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== best_by);
   const isOrdinary = ofClasses.length === 0 && best_by === main && !view.has_stop_rule;
   const isBestEarlier =
@@ -77,7 +78,7 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
         // On the report half, a later round can have a better value.
         isIndependent(view, best)
           ? `${metricBy(best_by, kind).name} on ${on(best)} of the best model: ${roundName(best.round)}`
-          : `best ${metricBy(best_by, kind).name} on ${on(best)}: ${roundName(best.round)}`
+          : `best ${metricBy(best_by, kind).name}${measuredOn(best_by, on(best))}: ${roundName(best.round)}`
       }
     />
   );
