@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
-import subprocess
-import sys
 import venv
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,6 +14,7 @@ from fedbus.agents.runtime.own_code.model import code_digest, write_initial
 from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteRun, SiteSetup, Vector
 from fedbus.agents.tools.sites.opening import open_learner
 from tests.builders import BASE_REF, config, run_started
+from tests.pypi import install_from_pypi
 
 
 def python_with(folder: Path, *patterns: str) -> Path:
@@ -29,12 +27,9 @@ def python_with(folder: Path, *patterns: str) -> Path:
 
 
 def python_from_pypi(folder: Path, *requirements: str | Path) -> Path:
-    """Return the interpreter of a new environment into which pip has installed these."""
+    """Return the interpreter of a new environment into which these are installed from PyPI."""
     python = python_with(folder)
-    pip = [sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile"]
-    # pip needs the machine's certificates instead of the single one of conftest.py.
-    variables = {name: value for name, value in os.environ.items() if name != "SSL_CERT_FILE"}
-    subprocess.run([*pip, *requirements], check=True, env=variables)
+    install_from_pypi(python, *requirements)
     return python
 
 

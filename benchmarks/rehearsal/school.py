@@ -27,15 +27,16 @@ PHONE_MS = 20_000
 """Further time for each phone to run the frozen layers on its photos."""
 STRANGER = 1_000
 """The first number of a phone that is not in the class. Nobody trains on its photos."""
+FEDBUS = (sys.executable, "-m", "fedbus.agents.tools.cli")
 
 
 @contextlib.asynccontextmanager
-async def lesson_command(model: Path, environment: dict[str, str] | None = None) -> AsyncIterator[str]:
+async def lesson_command(
+    model: Path, environment: dict[str, str] | None = None, program: Sequence[str] = FEDBUS
+) -> AsyncIterator[str]:
     """Run ``fedbus lesson`` on a loopback address, and yield the teacher's link."""
     words = ("lesson", "--model", str(model), "--host", "127.0.0.1", "--port", "0", "--no-open")
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "fedbus.agents.tools.cli", *words, stdout=asyncio.subprocess.PIPE, env=environment
-    )
+    process = await asyncio.create_subprocess_exec(*program, *words, stdout=asyncio.subprocess.PIPE, env=environment)
     try:
         assert process.stdout is not None
         if not (line := await process.stdout.readline()):

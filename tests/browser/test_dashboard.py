@@ -303,15 +303,9 @@ async def test_compared_runs_are_shown_with_their_differences(page: Page) -> Non
     await expect(page.locator("#by-class tbody tr")).to_have_count(4)
 
 
-@pytest.mark.parametrize(
-    ("width", "scheme"),
-    [
-        (360, "dark"),
-        (1280, "light"),
-        pytest.param(360, "light", marks=pytest.mark.large),
-        pytest.param(1280, "dark", marks=pytest.mark.large),
-    ],
-)
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+@pytest.mark.parametrize("width", [360, 1280])
+@pytest.mark.in_ci("360-dark", "1280-light")
 async def test_no_view_has_a_serious_accessibility_problem(
     chromium: Browser, report: Path, scheme: Any, width: int
 ) -> None:

@@ -66,6 +66,7 @@ async def harness(
 
 @pytest.mark.parametrize("engine", [pytest.param("ort-training", marks=pytest.mark.large), "ort-wasm"])
 @pytest.mark.parametrize(("isolated", "threads"), [pytest.param(False, 1, marks=pytest.mark.large), (True, 2)])
+@pytest.mark.in_ci("True-2-ort-wasm", "False-1-ort-wasm", "True-2-ort-training")
 async def test_a_task_in_chromium_agrees_with_the_native_engine(
     chromium: Browser, harness_page: Path, engine: str, isolated: bool, threads: int
 ) -> None:

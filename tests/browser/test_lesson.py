@@ -27,7 +27,7 @@ from fedbus.bus.process.tasks import background
 from tests.browser.conftest import launched
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce, wait_for
-from tests.lesson_model import lesson_model
+from tests.lesson_model import fedbus_only_for, lesson_model
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 SHAPES = ("ball", "triangle", "ladder", "cross", "dots")
@@ -207,8 +207,8 @@ async def is_ready(client: httpx.AsyncClient, phones: int) -> bool:
 
 @pytest.mark.large
 @pytest.mark.timeout(1_500)
-@pytest.mark.parametrize(("things", "phones", "good"), [(2, 30, 0.95), (5, 5, 0.8)])
-@pytest.mark.in_ci("5-5-0.8")
+@pytest.mark.parametrize(("things", "phones", "good"), [(2, 30, 0.95), (5, 5, 0.8), (3, 5, 0.8)])
+@pytest.mark.in_ci("3-5-0.8")
 async def test_a_class_goes_through_all_six_steps(
     browser: Browser, client_page: Path, built_once: BuiltOnce, things: int, phones: int, good: float
 ) -> None:
@@ -221,9 +221,11 @@ async def test_a_class_goes_through_all_six_steps(
         side = "Width" if name.startswith("phone") else "Height"
         assert await page.evaluate(f"document.documentElement.scroll{side} <= inner{side}"), f"{name} scrolls"
 
-    model, school = lesson_model(built_once), School(browser, SHAPES[:things], drawn)
-    async with lesson_command(model, {**os.environ, "FEDBUS_GATEWAY_STATIC_DIR": str(client_page)}) as link:
+    model, school = lesson_model(built_once, things), School(browser, SHAPES[:things], drawn)
+    environment = {**os.environ, "FEDBUS_GATEWAY_STATIC_DIR": str(client_page)}
+    async with lesson_command(model, environment, fedbus_only_for(things)) as link:
         outcome = await rehearse(school, link, phones, check)
+    print(outcome.scores)
     assert min(outcome.scores["honest"], outcome.scores["defended"]) >= good
     assert outcome.scores["loud"] <= outcome.scores["honest"] - 0.3
     assert outcome.answers == {shape: shape for shape in SHAPES[:things]}

@@ -63,15 +63,15 @@ async def run(folder: Path, config: RunConfig, disturb: AllAtOnce | None = None)
     return outcome
 
 
-@pytest.mark.parametrize("deadline", [15.0, 300.0])
-@pytest.mark.in_ci("15.0")
-async def test_sixty_tasks_survive_gateway_and_clients_that_are_killed_together(
-    deadline: float, survived: list[Survived], tmp_path: Path
+@pytest.mark.parametrize(("users", "deadline"), [(24, 15.0), (60, 15.0), (60, 300.0)])
+@pytest.mark.in_ci("24-15.0")
+async def test_all_tasks_survive_gateway_and_clients_that_are_killed_together(
+    users: int, deadline: float, survived: list[Survived], tmp_path: Path
 ) -> None:
-    config = small(users=60, images=20, rounds=1, deadline=deadline)
+    config = small(users=users, images=20, rounds=1, deadline=deadline)
     undisturbed = await run(tmp_path / "undisturbed", config)
     for new_names in (False, True):
-        outcome = await run(tmp_path / f"system-{new_names}", config, AllAtOnce(20, BACK_S, new_names))
+        outcome = await run(tmp_path / f"system-{new_names}", config, AllAtOnce(users // 3, BACK_S, new_names))
         assert outcome.models == undisturbed.models
         assert outcome.seconds < undisturbed.seconds + COSTS_S
         names = "new names" if new_names else "their old names"

@@ -21,6 +21,7 @@ from tests.commands.program import COMMAND
 from tests.conftest import wait_for
 
 ROOT = Path(__file__).parents[2]
+WITH_TORCH = "tests.commands.warm_torch"
 
 
 @dataclass
@@ -81,9 +82,13 @@ class Shell:
 
     def __init__(self, folder: Path, forks: CommandForks) -> None:
         self.folder = folder
-        self._forks = forks
+        self.forks = forks
         self._running: list[Running] = []
         self.environment = command_environment()
+
+    def preload_torch(self) -> None:
+        """Fork later commands from a process that has imported torch. This saves ten seconds for each build."""
+        self.forks = shared_forks(WITH_TORCH)
 
     async def start(self, *words: str, **environment: str) -> Running:
         """Starts ``fedbus WORDS``."""
@@ -91,8 +96,12 @@ class Shell:
 
     async def start_module(self, *words: str, **environment: str) -> Running:
         """Start ``python -m WORDS``."""
+        return self.start_fork(self.forks, *words, **environment)
+
+    def start_fork(self, forks: CommandForks, *words: str, **environment: str) -> Running:
+        """Start ``python -m WORDS`` with the Python and the modules of this fork server."""
         log = self._next_log()
-        process = self._forks.start(self.folder, words, {**self.environment, **environment}, log)
+        process = forks.start(self.folder, words, {**self.environment, **environment}, log)
         self._running.append(Running(process, log))
         return self._running[-1]
 
@@ -135,9 +144,9 @@ class Shell:
 
 
 @cache
-def shared_forks() -> CommandForks:
+def shared_forks(*modules: str) -> CommandForks:
     """Return this process's fork server. pytest would repeat a session's fixture for each module that imports it."""
-    forks = CommandForks(command_environment())
+    forks = CommandForks(command_environment(), modules)
     atexit.register(forks.close)
     return forks
 

@@ -1,4 +1,4 @@
-"""Run fedbus's fork server with the modules that commands need: ``python -m tests.commands.fork_server [MODULE …]``.
+"""Run fedbus's fork server with the modules that commands need, and those that the arguments name.
 
 This module imports nothing of the tests, because they change environment variables.
 """
@@ -16,15 +16,15 @@ IMPORTED_LATE = ("fedbus.agents.helper.service", "fedbus.artifacts.engines.step"
 
 def import_what_commands_need() -> None:
     """Import all commands, and keep only their dependencies. A command's console reads variables during its import."""
-    main = import_module(f"{COMMANDS}.main")
-    for group in (main.RUN_COMMANDS, *main.COMMANDS.values()):
+    commands = import_module(f"{COMMANDS}.main")
+    for group in (commands.RUN_COMMANDS, *commands.COMMANDS.values()):
         for path in group.values():
             import_module(path.partition(":")[0])
     for name in [name for name in sys.modules if name.startswith(COMMANDS)]:
         del sys.modules[name]
 
 
-if __name__ == "__main__":
+def main() -> None:
     # Imports create only objects that stay.
     gc.disable()
     import_what_commands_need()

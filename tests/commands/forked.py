@@ -25,6 +25,8 @@ from tests.commands.launcher import launcher_on
 ROOT = Path(__file__).parents[2]
 START_S = 200
 """Seconds until the server must answer. Before its first answer it imports its modules, which may include torch."""
+SERVER = f"import sys; sys.path.append({str(ROOT)!r}); from tests.commands.fork_server import main; main()"
+"""The checkout is last on the import path, so the server runs another version of fedbus if its Python finds one."""
 
 
 class ForkedProcess:
@@ -54,17 +56,20 @@ class CommandForks:
     Args:
         environment: the variables with which the server imports its modules.
         modules: further modules to import, such as torch.
+        python: the interpreter.
     """
 
-    def __init__(self, environment: Mapping[str, str], modules: Sequence[str] = ()) -> None:
+    def __init__(
+        self, environment: Mapping[str, str], modules: Sequence[str] = (), python: str | Path = sys.executable
+    ) -> None:
         self._server = subprocess.Popen(
-            [sys.executable, "-P", "-m", "tests.commands.fork_server", *modules],
+            [python, "-P", "-c", SERVER, *modules],
             cwd=ROOT,
             env=environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
-        self._started: Queue[ForkedProcess] = Queue()
+        self._started: Queue[ForkedProcess | None] = Queue()
         self._one_request = Lock()
         self._reader = Thread(target=self._read, daemon=True)
         self._reader.start()
@@ -76,7 +81,9 @@ class CommandForks:
         with self._one_request:
             self._server.stdin.write(request.to_line())
             self._server.stdin.flush()
-            return self._started.get(timeout=START_S)
+            process = self._started.get(timeout=START_S)
+        assert process is not None, "the fork server has ended, and has printed why"
+        return process
 
     @contextlib.asynccontextmanager
     async def launcher(self) -> AsyncIterator[Launcher]:
@@ -109,3 +116,4 @@ class CommandForks:
                 else:
                     running[pid] = ForkedProcess(pid)
                     self._started.put(running[pid])
+        self._started.put(None)

@@ -3,7 +3,8 @@
 Such a server talks through a socket instead of two pipes, and ends when the socket is closed.
 ``python -m tests.commands.launcher PATH`` runs one that connects to this path.
 
-This module imports nothing of the tests, because they change environment variables.
+This module imports nothing of the tests, because they change environment variables. It also runs with released
+versions of fedbus.
 """
 
 from __future__ import annotations
@@ -17,7 +18,6 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from fedbus.agents.tools.system import fork_server, local_system, processes
-from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.tasks import background
 
 
@@ -57,16 +57,30 @@ def serve(connection: socket.socket) -> None:
 
 
 def fork_the_next_server() -> None:
-    """Fork the server for the one fedbus that this process will run. Call it before any thread or event loop starts."""
+    """Fork the server for the children of this process's command. Call it before any thread or event loop starts."""
     ours, theirs = socket.socketpair()
     if os.fork() == 0:
         ours.close()
         os.setsid()
-        die_with_parent()
+        processes.die_with_parent()
         serve(theirs)
         os._exit(0)
     theirs.close()
     local_system.launcher = lambda: launcher_on(ours)
+    supervisor = processes.supervisor
+
+    @contextlib.asynccontextmanager
+    async def supervisor_of_clients() -> AsyncIterator[processes.Supervisor]:
+        has_server = ours.fileno() != -1
+        # `fedbus client` starts its clients again if the gateway moves. By then the server has ended.
+        async with (
+            launcher_on(ours) if has_server else contextlib.nullcontext() as launcher,
+            supervisor(launcher) as running,
+        ):
+            yield running
+
+    # `fedbus client` imports this name later. It would start each client as a new process.
+    processes.supervisor = supervisor_of_clients
 
 
 if __name__ == "__main__":

@@ -8,15 +8,17 @@ import runpy
 import sys
 
 COMMAND = "fedbus.agents.tools.cli"
-WITH_AGENTS = (["up"], ["demo"])
-"""First arguments of the commands that start all agents."""
+WITH_CHILDREN = (["up"], ["demo"], ["client"])
+"""First arguments of the commands that start agents or clients."""
 
 if __name__ == "__main__":
     folder, module, *arguments = sys.argv[1:]
     os.chdir(folder)
-    if module == COMMAND and arguments[:1] in WITH_AGENTS:
+    if module == COMMAND and arguments[:1] in WITH_CHILDREN:
         from tests.commands.launcher import fork_the_next_server
 
         fork_the_next_server()
+    if os.path.isfile(f"{module}.py"):
+        sys.path.insert(0, folder)
     sys.argv = [module, *arguments]
     runpy.run_module(module, run_name="__main__", alter_sys=True)

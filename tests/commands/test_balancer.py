@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import re
 import shutil
-import sys
 from functools import partial
 from pathlib import Path
 
@@ -75,8 +74,8 @@ async def test_a_run_behind_the_balancer_completes_although_one_of_two_gateways_
             "FEDBUS_GATEWAY_JOIN_TOKEN": TOKEN,
             "FEDBUS_GATEWAY_SPOOL_DIR": str(shell.folder / f"spool-{name}"),
         }
-        running[name] = await shell.start_program(
-            sys.executable, "-m", f"fedbus.agents.{role}", **login(role), **(own if role == "gateway" else {})
+        running[name] = await shell.start_module(
+            f"fedbus.agents.{role}", **login(role), **(own if role == "gateway" else {})
         )
     page = await start_balancer(shell, ports)
 

@@ -14,9 +14,7 @@ from typing import TypeVar
 import numpy as np
 import onnx
 import pytest
-import torch
 from PIL import Image
-from transformers import ViTForImageClassification, ViTImageProcessorPil
 
 import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RunStarted, UpdateSubmitted
@@ -27,7 +25,6 @@ from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 from tests.commands.conftest import Shell
 from tests.conftest import wait_for
 from tests.imagenet_names import imagenet_like_names
-from tests.unit.artifacts.conftest import tiny_model
 
 T = TypeVar("T")
 SIDE, FEATURES = 16, 32
@@ -50,6 +47,12 @@ def write_photos(folder: Path) -> None:
 
 def write_classifier(folder: Path, classes: dict[str, int]) -> None:
     """Write a ViT with random layers, and a head that gives photos of each colour their class."""
+    # Each worker of `make test` imports this module, and only one of them needs torch.
+    import torch
+    from transformers import ViTForImageClassification, ViTImageProcessorPil
+
+    from tests.unit.artifacts.conftest import tiny_model
+
     names = dict(enumerate(imagenet_like_names()))
     model: ViTForImageClassification = tiny_model(
         image_size=SIDE, hidden_size=FEATURES, num_hidden_layers=1, initializer_range=0.2, id2label=names, label2id=None

@@ -17,6 +17,7 @@ from scipy.io import wavfile
 
 import fedbus
 from tests.commands.conftest import ROOT
+from tests.pypi import install_from_pypi
 
 pytestmark = pytest.mark.docs
 PAGE = (ROOT / "docs/guides/other_data.md").read_text()
@@ -116,10 +117,8 @@ def test_the_result_of_a_recipe_trains(section: str) -> None:
 def test_datasets_of_hugging_face_are_prepared(tmp_path: Path) -> None:
     # pyarrow changes how pandas stores texts, so other tests must not see it. dill needs this name of the folder.
     packages = ["datasets==5.2.0", "dill==0.4.1", "multiprocess==0.70.19", "pyarrow==27.0.0"]
-    variables = {name: value for name, value in os.environ.items() if name != "SSL_CERT_FILE"}
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps", "--target", "site-packages"]
-    subprocess.run([*pip, *packages], check=True, env=variables)
-    variables |= {"HF_HOME": str(tmp_path / "cache"), "HF_HUB_OFFLINE": "1", "USE_TORCH": "0"}
+    install_from_pypi(sys.executable, "--no-deps", "--target", "site-packages", *packages)
+    variables = os.environ | {"HF_HOME": str(tmp_path / "cache"), "HF_HUB_OFFLINE": "1", "USE_TORCH": "0"}
     variables["PYTHONPATH"] = os.pathsep.join([str(ROOT), "site-packages"])
     subprocess.run([sys.executable, "-c", CODE["A Hugging Face dataset"][0] + HUGGING_FACE], check=True, env=variables)
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
-import sys
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -18,7 +18,9 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.session import joined
 from tests.broker.gateway.test_data import prepared, upload
 from tests.browser.conftest import launched
-from tests.commands.conftest import Shell
+from tests.commands.conftest import WITH_TORCH, Shell
+from tests.commands.forked import CommandForks
+from tests.commands.program import COMMAND
 from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos
 
 OPTIONS = ("--data", "photos", "--model", "tiny/vit", "--labeller", "model:tiny/teacher", "--rounds", "2")
@@ -47,6 +49,7 @@ async def test_demo_dashboard_python_and_files_train_the_same_model(
     write_downloaded(tmp_path / "hub", "vit", BELIEVED)
     write_downloaded(tmp_path / "hub", "teacher", KNOWN)
     (tmp_path / "run.toml").write_text(RUN_FILE)
+    (tmp_path / "study.py").write_text(PROGRAM)
     variables = {
         "HF_HUB_CACHE": str(tmp_path / "hub"),
         "HF_HUB_OFFLINE": "1",
@@ -57,15 +60,17 @@ async def test_demo_dashboard_python_and_files_train_the_same_model(
         monkeypatch.setenv(name, value)
     monkeypatch.chdir(tmp_path)
 
-    for words in (
-        ("-m", "fedbus", "demo", *OPTIONS, "--clients", "native:1"),
-        ("-m", "fedbus", "simulate", *OPTIONS, "--out", "options"),
-        ("-m", "fedbus", "sweep", "run.toml"),
-        ("-c", PROGRAM),
-    ):
-        program = await shell.start_program(sys.executable, *words)
-        assert await program.ended(within_s=300) == 0, program.said
-        assert "whitened" in program.said
+    # The hub's client reads its variables during its import, so the commands need a fork server of their own.
+    with contextlib.closing(CommandForks(shell.environment, [WITH_TORCH])) as forks:
+        for words in (
+            (COMMAND, "demo", *OPTIONS, "--clients", "native:1"),
+            ("fedbus", "simulate", *OPTIONS, "--out", "options"),
+            ("fedbus", "sweep", "run.toml"),
+            ("study",),
+        ):
+            program = shell.start_fork(forks, *words)
+            assert await program.ended(within_s=300) == 0, program.said
+            assert "whitened" in program.said
 
     async with (
         running_system(tmp_path / "store", tmp_path / "logs", gateway_port=0) as system,

@@ -43,10 +43,7 @@ async def test_the_commands_of_compose_start_all_agents_on_an_empty_server(shell
     command = SERVICES["streams"]["command"]
     assert "need a cluster" in await shell.run(*command, "--replicas", "3", code=1, **common, **logins["streams"])
     assert "each on 1 server" in await shell.run(*command, **common, **logins["streams"])
-    agents = [
-        await shell.start_program(sys.executable, "-m", *SERVICES[name]["command"], **common, **logins[name])
-        for name in AGENTS
-    ]
+    agents = [await shell.start_module(*SERVICES[name]["command"], **common, **logins[name]) for name in AGENTS]
     for agent in agents:
         await agent.says("connected; ready")
 
@@ -70,9 +67,12 @@ async def test_the_commands_of_kubernetes_start_all_agents_on_an_empty_cluster(s
     for name in (*AGENTS, "streams"):
         (container,) = PODS[name]["containers"]
         role = container["envFrom"][1]["secretRef"]["name"].removeprefix("fedbus-")
-        words = container.get("command") or ("python", "-m", *container["args"])
-        program = str(Path(sys.executable).with_name(words[0]))
-        running[name] = await shell.start_program(program, *words[1:], **common, **login(logins, f"{role}.env"))
+        variables = common | login(logins, f"{role}.env")
+        if "command" in container:
+            program, *words = container["command"]
+            running[name] = await shell.start_program(str(Path(sys.executable).with_name(program)), *words, **variables)
+        else:
+            running[name] = await shell.start_module(*container["args"], **variables)
     await running.pop("streams").says("each on 3 servers", within_s=120)
     for agent in running.values():
         await agent.says("connected; ready")

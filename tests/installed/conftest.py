@@ -11,23 +11,19 @@ from pathlib import Path
 
 import pytest
 
+from tests.conftest import BuiltOnce
+from tests.installed.wheel import current_wheel
+
 ROOT = Path(__file__).parents[2]
 
 
 @pytest.fixture(scope="session")
-def environment(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def environment(tmp_path_factory: pytest.TempPathFactory, built_once: BuiltOnce) -> Path:
     """Install the wheel in a new environment that shares only its dependencies, and return its folder of programs."""
-    folder = tmp_path_factory.mktemp("wheel")
+    folder = tmp_path_factory.mktemp("installed")
     programs = folder / "venv" / "bin"
     venv.create(folder / "venv", with_pip=False)
-    # setuptools would rewrite fedbus.egg-info in the checkout, from which parallel tests read the version.
-    settings = folder / "setup.cfg"
-    settings.write_text(f"[egg_info]\negg_base = {folder}\n")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("DIST_EXTRA_CONFIG", str(settings))
-        pip(programs, "wheel", "--no-deps", "--no-build-isolation", "-w", folder, ROOT)
-    (wheel,) = folder.glob("*.whl")
-    install(programs, wheel)
+    install(programs, current_wheel(built_once))
     # Python searches the path in such a file last, and does not run the files there that make this checkout importable.
     (site_packages(programs) / "dependencies.pth").write_text(sysconfig.get_path("purelib") + "\n")
     return programs

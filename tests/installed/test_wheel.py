@@ -1,7 +1,4 @@
-"""The installed wheel works like a checkout, also beside modules that have the names of its former packages.
-
-One file, so that parallel test processes build the wheel once.
-"""
+"""The installed wheel works like a checkout, also beside modules that have the names of its former packages."""
 
 from __future__ import annotations
 
@@ -16,8 +13,9 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.conftest import SMALL_RUN, wait_for
+from tests.conftest import SMALL_RUN, BuiltOnce, wait_for
 from tests.installed.conftest import ROOT, environ, install, pip, run, site_packages
+from tests.installed.wheel import current_wheel
 
 USES_FEDBUS = f"import fedbus; assert fedbus.replay({str(SMALL_RUN)!r}).differences == []"
 OLD_IMPORTS = """
@@ -172,17 +170,18 @@ except ImportError:
 
 
 @pytest.mark.large
-def test_openai_agents_works_beside_fedbus_in_any_order(environment: Path, tmp_path: Path) -> None:
+def test_openai_agents_works_beside_fedbus_in_any_order(
+    environment: Path, tmp_path: Path, built_once: BuiltOnce
+) -> None:
     """This test downloads openai-agents from PyPI."""
     python = environment / "python"
-    (wheel,) = environment.parents[1].glob("fedbus-*.whl")
     uses_agents = "import agents; assert agents.Agent"
     pip(environment, "--python", python, "install", "openai-agents")
     both = f"{USES_FEDBUS}; {uses_agents}"
     run(environment, tmp_path, python, "-c", both)
     pip(environment, "--python", python, "uninstall", "-y", "fedbus")
     run(environment, tmp_path, python, "-c", uses_agents)
-    install(environment, wheel)
+    install(environment, current_wheel(built_once))
     run(environment, tmp_path, python, "-c", both)
     pip(environment, "--python", python, "uninstall", "-y", "openai-agents")
     run(environment, tmp_path, python, "-c", USES_FEDBUS)

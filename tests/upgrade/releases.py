@@ -1,25 +1,27 @@
-"""Install or run the released commits, so that tests can upgrade them."""
+"""Run the released commits, so that tests can upgrade them."""
 
 from __future__ import annotations
 
-import os
+import atexit
 import shutil
 import subprocess
 import sys
-import venv
-from dataclasses import dataclass
-from functools import partial
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import cache, partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 
+from tests.commands.conftest import Running, Shell, command_environment, shared_forks
+from tests.commands.forked import CommandForks
+from tests.commands.program import COMMAND
 from tests.conftest import BuiltOnce
 
 ROOT = Path(__file__).parents[2]
 COMMITS = ("6a2ee15", "819cc67", "65950f01", "c6f98618", "09d6d0dc")
-WITHOUT_WHEEL = "6a2ee15"
-"""The wheel of this commit lacks the data files, so users installed it from a checkout, as its `make demo` did."""
+EARLY = COMMITS[:3]
+"""The modules of these commits have other names than today's, so the tests cannot fork their commands."""
 WITH_STORED_DATA = "c6f98618"
 """From this commit on, users also have datasets, artifacts, label files, helpers and saved models that must open."""
 FOLDERS = {"agents", "artifacts", "bus", "data", "fedbus"}
@@ -28,10 +30,17 @@ FILES = {"pyproject.toml", "setup.py", "constraints.txt", "README.md", "LICENSE"
 
 @dataclass(frozen=True)
 class Version:
-    """A version of fedbus: a Python interpreter, and the source folder to import unless fedbus is installed."""
+    """A version of fedbus.
+
+    Attributes:
+        python: its interpreter.
+        source: the folder to import, unless fedbus is installed.
+        forks: returns the server that forks its commands. Without one, each command is a new process.
+    """
 
     python: Path
     source: Path | None = None
+    forks: Callable[[], CommandForks] | None = None
 
     @property
     def environment(self) -> dict[str, str]:
@@ -49,13 +58,25 @@ class Version:
             f"{package}.tools.cli" if (self.source / "agents/tools").exists() else f"{package}.cli",
         )
 
+    async def start(self, shell: Shell, *words: str, **environment: str) -> Running:
+        """Start this version's ``fedbus WORDS``."""
+        if self.forks is None:
+            return await shell.start_program(*self.program, *words, **self.environment, **environment)
+        return shell.start_fork(self.forks(), COMMAND, *words, **self.environment, **environment)
 
-TODAY = Version(Path(sys.executable), ROOT)
+    def forking(self) -> Version:
+        """Return this version with commands that are forked, from a server that the first of them starts."""
+
+        @cache
+        def forks() -> CommandForks:
+            server = CommandForks(command_environment() | self.environment, python=self.python)
+            atexit.register(server.close)
+            return server
+
+        return replace(self, forks=forks)
 
 
-def case(commit: str) -> Any:
-    """Return the commit as a parameter of a test. Only the latest release is upgraded in CI."""
-    return pytest.param(commit, marks=[pytest.mark.upgrade, *([] if commit == COMMITS[-1] else [pytest.mark.full])])
+TODAY = Version(Path(sys.executable), ROOT, shared_forks)
 
 
 def is_known(commit: str) -> bool:
@@ -86,47 +107,14 @@ def source_of(commit: str, folder: Path) -> Path:
     page = folder / "browser_client" / "dist" / "index.html"
     page.parent.mkdir(parents=True)
     page.write_text("<!doctype html><title>an earlier page</title>")
-    if commit in COMMITS[: COMMITS.index(WITH_STORED_DATA)]:
+    if commit in EARLY:
         # Most users have no torch. These commits would import it in each process, which takes seconds.
         (folder / "torch.py").write_text("raise ModuleNotFoundError('No module named torch', name='torch')\n")
     return folder
 
 
+@cache
 def released(commit: str, built_once: BuiltOnce) -> Version:
     """Return the commit, with today's packages. All tests share its folder, and must not change it."""
-    return Version(TODAY.python, built_once(f"release-{commit}", partial(source_of, commit)))
-
-
-def installed(commit: str, folder: Path) -> Version:
-    """Install the commit and its pinned dependencies into a new environment."""
-    source = source_of(commit, folder / "source")
-    venv.create(folder / "venv", with_pip=True)
-    version = Version(folder / "venv" / "bin" / "python")
-    editable = ("-e",) if commit == WITHOUT_WHEEL else ()
-    install(version, "-c", str(source / "constraints.txt"), *editable, str(source))
-    return version
-
-
-def upgrade(version: Version, folder: Path) -> None:
-    """Build the current wheel and install it over the old version without any options, as users do."""
-    subprocess.run(
-        [sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "--no-build-isolation", "-w", str(folder), str(ROOT)],
-        check=True,
-    )
-    (wheel,) = folder.glob("fedbus-*.whl")
-    install(version, str(wheel))
-
-
-def install(version: Version, *arguments: str) -> None:
-    clean = {name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "SSL_CERT_FILE")}
-    command = [
-        str(version.python),
-        "-m",
-        "pip",
-        "install",
-        "-q",
-        "--disable-pip-version-check",
-        "--no-compile",
-        *arguments,
-    ]
-    subprocess.run(command, check=True, env=clean)
+    version = Version(TODAY.python, built_once(f"release-{commit}", partial(source_of, commit)))
+    return version if commit in EARLY else version.forking()

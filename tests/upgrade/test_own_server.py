@@ -12,13 +12,13 @@ from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.commands.test_streams import login, start_broker
 from tests.conftest import BuiltOnce, wait_for
-from tests.upgrade.releases import COMMITS, Version, case, released
+from tests.upgrade.releases import COMMITS, Version, released
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(600)]
 
 
 async def start(shell: Shell, version: Version, line: str, **environment: str) -> Running:
-    return await shell.start_program(*version.program, *line.split(), **version.environment, **environment)
+    return await version.start(shell, *line.split(), **environment)
 
 
 async def run(shell: Shell, version: Version, line: str, **environment: str) -> None:
@@ -26,7 +26,8 @@ async def run(shell: Shell, version: Version, line: str, **environment: str) -> 
     assert await running.ended(within_s=120) == 0, running.said
 
 
-@pytest.mark.parametrize("commit", [*map(case, COMMITS[1:])])
+@pytest.mark.parametrize("commit", COMMITS[1:])
+@pytest.mark.in_ci(COMMITS[-1])
 async def test_agents_continue_a_run_after_the_streams_are_updated(
     commit: str, shell: Shell, built_once: BuiltOnce
 ) -> None:

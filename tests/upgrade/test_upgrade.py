@@ -17,9 +17,15 @@ import pytest
 from tests.commands.conftest import Running, Shell
 from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
+from tests.conftest import BuiltOnce
+from tests.installed.wheel import current_wheel
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
-from tests.upgrade.releases import COMMITS, TODAY, Version, case, installed, source_of, upgrade
+from tests.upgrade.installing import install, installed
+from tests.upgrade.releases import COMMITS, EARLY, TODAY, Version, released
 
+pytestmark = pytest.mark.upgrade
+WITH_TRAINING_BUILD = "c6f98618"
+"""The last release with which pip installed onnxruntime's training build. Its upgrade has the most steps."""
 CLASSES = ["t-shirt", "trouser", "pullover", "dress", "coat", "sandal", "shirt", "sneaker", "bag", "boot"]
 PAID = ("--labeller", "openai", "--label-model", "gpt-4o", "--users", "2", "--images", "2", "--rounds", "1")
 
@@ -33,8 +39,8 @@ class User:
         self._openai = {"OPENAI_API_KEY": "key-1", "OPENAI_BASE_URL": server.url}
 
     async def start(self, *words: str) -> Running:
-        environment = {**self.version.environment, **self._openai, "XDG_CACHE_HOME": str(self.shell.folder / "cache")}
-        return await self.shell.start_program(*self.version.program, *words, **environment)
+        environment = {**self._openai, "XDG_CACHE_HOME": str(self.shell.folder / "cache")}
+        return await self.version.start(self.shell, *words, **environment)
 
     async def run(self, *words: str) -> str:
         running = await self.start(*words)
@@ -58,31 +64,38 @@ def server() -> Iterator[LabelServer]:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("commit", [*map(case, COMMITS[:-1])])
+@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.in_ci(COMMITS[-1])
 async def test_the_current_version_continues_the_runs_of_a_released_one(
-    commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory
+    commit: str, shell: Shell, server: LabelServer, built_once: BuiltOnce
 ) -> None:
-    user = User(shell, Version(TODAY.python, source_of(commit, tmp_path_factory.mktemp(commit))), server)
+    user = User(shell, released(commit, built_once), server)
     left = await leave(user, server)
     user.version = TODAY
     await go_on(user, left, server)
 
 
 @pytest.mark.timeout(1_800)
-@pytest.mark.parametrize("commit", [*map(case, COMMITS)])
+@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.in_ci(WITH_TRAINING_BUILD)
 async def test_pip_upgrades_a_released_version(
-    commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory
+    commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory, built_once: BuiltOnce
 ) -> None:
     folder = tmp_path_factory.mktemp(commit)
-    user = User(shell, installed(commit, folder), server)
+    version = installed(commit, folder)
+    user = User(shell, version if commit in EARLY else version.forking(), server)
     left = await leave(user, server)
-    upgrade(user.version, folder)
+    install(version, current_wheel(built_once))
+    user.version = version
     assert "fedbus 0.3" in await user.run("--version")
+    user.version = version.forking()
     await go_on(user, left, server)
     await user.run("record", "open", "-o", "open.jsonl.gz")
     assert "identical to the recorded one" in await user.run("replay", "open.jsonl.gz")
     if any(user.version.python.parents[1].glob("lib/*/site-packages/onnxruntime_training_cpu-*")):
         await user.shell.close()
+        # A fork server would keep the onnxruntime that it has imported.
+        user.version = version
         await return_to_the_training_build(user)
 
 
@@ -107,6 +120,7 @@ async def return_to_the_training_build(user: User) -> None:
 
     await user.up()
     await user.start("client", "--native", "1", "--engine", "ort-training")
+    user.version = TODAY
     await user.run("run", "start", "--name", "training", "--users", "2", "--images", "2", "--rounds", "1", "--go")
     await user.completes("training")
 

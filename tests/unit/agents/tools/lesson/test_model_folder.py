@@ -18,7 +18,7 @@ from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from tests.conftest import BuiltOnce
 from tests.hub import hub_model
-from tests.lesson_model import lesson_model
+from tests.lesson_model import lesson_model, only_for
 
 
 def error_of_prepare(folder: Path, *, first: str = "pass", **variables: str) -> str:
@@ -65,19 +65,24 @@ def test_the_artifacts_of_another_model_are_refused(tmp_path: Path) -> None:
 
 @pytest.mark.large
 @pytest.mark.timeout(600)
-def test_a_prepared_folder_can_be_copied_and_repaired(built_once: BuiltOnce, tmp_path: Path) -> None:
-    stick = shutil.copytree(lesson_model(built_once), tmp_path / "stick", symlinks=True)
-    for things in range(2, 6):
+@pytest.mark.parametrize("prepared", [(3,), (2, 3, 4, 5)], ids=["one", "all"])
+@pytest.mark.in_ci("one")
+def test_a_prepared_folder_can_be_copied_and_repaired(
+    built_once: BuiltOnce, tmp_path: Path, prepared: tuple[int, ...]
+) -> None:
+    stick = shutil.copytree(lesson_model(built_once, *prepared), tmp_path / "stick", symlinks=True)
+    damaged = shutil.copytree(stick / "3-things", stick / "5-things", dirs_exist_ok=True)
+    (damaged / "prefix.onnx").write_bytes(b"cut off")
+    with pytest.raises(ManifestError, match=r"no complete model.*prefix\.onnx"):
+        ensure_lesson_artifacts(stick, 5)
+    lines: list[str] = []
+    with hub_model(FEW_PHOTOS_MODEL), only_for(*prepared, 5):
+        prepare(stick, report=lines.append)
+        assert lines[1:] == ["building the model for 5 things"]
+        prepare(stick, report=pytest.fail)
+    for things in {*prepared, 5}:
         folder = ensure_lesson_artifacts(stick, things)
         manifest = load_manifest(folder)
         assert [tensor.shape for tensor in manifest.trainable] == [(things, 1024)]
         assert not np.fromfile(folder / "trainable.f32", np.float32).any()
         assert sum(file.size for file in manifest.files_of(STEP).values()) < 12_000_000
-    (ensure_lesson_artifacts(stick, 3) / "prefix.onnx").write_bytes(b"cut off")
-    with pytest.raises(ManifestError, match=r"no complete model.*prefix\.onnx"):
-        ensure_lesson_artifacts(stick, 3)
-    lines: list[str] = []
-    with hub_model(FEW_PHOTOS_MODEL):
-        prepare(stick, report=lines.append)
-    assert lines[1:] == ["building the model for 3 things"]
-    prepare(stick, report=pytest.fail)
