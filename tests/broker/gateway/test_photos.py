@@ -47,7 +47,7 @@ async def test_photos_without_labels_can_be_trained_on(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in (DEFAULT_MODEL, EXAMPLE_MODEL):
-        downloaded(tiny_model(), name, tmp_path / "hub")
+        downloaded(tiny_model(num_hidden_layers=1), name, tmp_path / "hub")
     for variable, value in {"HF_HUB_CACHE": "hub", "XDG_CACHE_HOME": "cache"}.items():
         monkeypatch.setenv(variable, str(tmp_path / value))
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")

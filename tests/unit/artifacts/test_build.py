@@ -12,6 +12,7 @@ import torch
 
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.building.trainable_model import TrainableModel
+from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError, SelfCheckError, TrainModeError
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, load_manifest
 from fedbus.artifacts.options import BuildOptions, parse_mode
@@ -25,8 +26,6 @@ from tests.unit.artifacts.conftest import SHARED_OPTIONS, Built, tiny_model
 
 Build = Callable[..., Built]
 MODES = ("head", "head-weight", "last-1", "last-2", "lora:2", "full")
-SIMILAR = ("head-weight", "last-2")
-"""Modes that take the same code path as another one. ``make test`` does not build them."""
 
 
 def batch(count: int, seed: int = 0) -> tuple[Any, Any]:
@@ -34,9 +33,8 @@ def batch(count: int, seed: int = 0) -> tuple[Any, Any]:
     return generator.standard_normal((count, 3, 8, 8), dtype=np.float32), generator.integers(0, 5, count)
 
 
-@pytest.mark.parametrize(
-    "mode", [pytest.param(mode, marks=pytest.mark.large) if mode in SIMILAR else mode for mode in MODES]
-)
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.in_ci("head", "head-weight", "last-1", "lora:2", "full")
 def test_every_mode_agrees_with_torch_in_gradients_and_logits(build: Build, mode: str) -> None:
     manifest, _, _ = build(mode)
     assert 0 < manifest.build.max_gradient_error < 1e-5
@@ -47,7 +45,7 @@ def test_every_mode_agrees_with_torch_in_gradients_and_logits(build: Build, mode
     ("mode", "expected"),
     [
         ("head", {"classifier.weight", "classifier.bias"}),
-        pytest.param("head-weight", {"classifier.weight"}, marks=pytest.mark.large),
+        ("head-weight", {"classifier.weight"}),
     ],
 )
 def test_head_modes_train_only_the_classifier(build: Build, mode: str, expected: set[str]) -> None:
@@ -108,7 +106,8 @@ def test_both_models_have_the_same_inputs_and_outputs_and_a_dynamic_batch(build:
         assert np.isfinite(trainer.train_step(*batch(count)))
 
 
-@pytest.mark.parametrize("smoothing", [pytest.param(0.0, marks=pytest.mark.large), 0.1])
+@pytest.mark.parametrize("smoothing", [0.0, 0.1])
+@pytest.mark.in_ci("0.1")
 def test_the_loss_is_torchs_cross_entropy_with_label_smoothing(build: Build, smoothing: float) -> None:
     _, _, trainer = build("head", label_smoothing=smoothing)
     pixels, labels = batch(4)
@@ -148,10 +147,9 @@ def test_another_build_into_the_same_folder_replaces_the_first(
     assert (tmp_path / "base").is_dir()
 
 
-@pytest.mark.large
 def test_artifacts_and_datasets_never_overwrite_each_other(tiny_base: ImageModel, tmp_path: Path) -> None:
     artifacts, data = tmp_path / "artifacts", tmp_path / "data"
-    build_artifacts(tiny_base, BuildOptions("head"), artifacts, command="test")
+    shutil.copytree(DEFAULT_DIRECTORY, artifacts)
     dataset = DatasetManifest(name="x", licence="x", notice="", classes=("a",), values=1)
     entry, values = ImageEntry(id="0", source="0"), np.zeros((1, 1), np.float32)
     with pytest.raises(DatasetError, match="does not belong to a dataset"):
@@ -200,8 +198,8 @@ def test_the_self_check_detects_swapped_parameters_of_equal_shape(tiny_base: Ima
     "changes",
     [
         {"num_channels": 1},
-        pytest.param({"qkv_bias": False}, marks=pytest.mark.large),
-        pytest.param({"hidden_act": "gelu_new"}, marks=pytest.mark.large),
+        pytest.param({"qkv_bias": False}, marks=pytest.mark.full),
+        pytest.param({"hidden_act": "gelu_new"}, marks=pytest.mark.full),
     ],
 )
 def test_models_with_other_configurations_can_be_built(changes: dict[str, Any], tmp_path: Path) -> None:

@@ -86,7 +86,7 @@ def test_a_processor_without_settings_is_written_in_full(tmp_path: Path) -> None
 
 
 def save_model_for_blue_green_red(folder: Path) -> str:
-    tiny_model().save_pretrained(folder)
+    tiny_model(num_hidden_layers=1).save_pretrained(folder)
     settings = {"image_processor_type": "MobileViTImageProcessor", "size": 8, "crop_size": 8}
     (folder / "preprocessor_config.json").write_text(json.dumps(settings))
     return str(folder)
@@ -96,10 +96,11 @@ def test_a_model_for_blue_green_and_red_is_loaded_for_usual_images(tmp_path: Pat
     base = load_base(save_model_for_blue_green_red(tmp_path))
     with_head = replace_head(base, ["cat", "dog"], seed=0)
     pixels = torch.rand(2, 3, 8, 8, generator=torch.Generator().manual_seed(0))
+    saved = tiny_model(num_hidden_layers=1)
     with torch.no_grad():
-        torch.testing.assert_close(base.module(pixels).logits, tiny_model()(pixels.flip(1)).logits)
+        torch.testing.assert_close(base.module(pixels).logits, saved(pixels.flip(1)).logits)
         body = with_head.model.eval().vit(pixels).last_hidden_state
-        torch.testing.assert_close(body, tiny_model().vit(pixels.flip(1)).last_hidden_state)
+        torch.testing.assert_close(body, saved.vit(pixels.flip(1)).last_hidden_state)
 
 
 @pytest.mark.large

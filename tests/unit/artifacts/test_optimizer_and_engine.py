@@ -47,7 +47,7 @@ def torch_steps(
 
 
 @pytest.mark.parametrize(
-    ("rate", "decay", "clip"), [(0.02, 0.1, 0.5), pytest.param(0.3, 0.0, None, marks=pytest.mark.large)]
+    ("rate", "decay", "clip"), [(0.02, 0.1, 0.5), pytest.param(0.3, 0.0, None, marks=pytest.mark.full)]
 )
 def test_sgd_takes_the_same_steps_as_torch(
     build: Build, tiny_base: ImageModel, rate: float, decay: float, clip: float | None
@@ -63,7 +63,7 @@ def test_sgd_takes_the_same_steps_as_torch(
 
 
 @pytest.mark.parametrize(
-    ("rate", "decay", "clip"), [(0.01, 0.1, 0.5), pytest.param(1e-2, 0.0, None, marks=pytest.mark.large)]
+    ("rate", "decay", "clip"), [(0.01, 0.1, 0.5), pytest.param(1e-2, 0.0, None, marks=pytest.mark.full)]
 )
 def test_adamw_takes_the_steps_of_its_definition(
     build: Build, tiny_base: ImageModel, rate: float, decay: float, clip: float | None

@@ -21,9 +21,9 @@ from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ArtifactManifest, ReducedAs, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
-from fedbus.artifacts.sources.image_classifier import ImageModel
 from fedbus.artifacts.weights import read_weights, whole_model_roles
-from tests.unit.artifacts.conftest import tiny_model
+from tests.conftest import BuiltOnce
+from tests.unit.artifacts.shared_builds import int8_artifacts, wide_vit
 
 IMAGES = np.random.default_rng(5).standard_normal((6, 3, 8, 8), dtype=np.float32)
 Built = tuple[ArtifactManifest, Path]
@@ -33,16 +33,8 @@ pytestmark = pytest.mark.large
 
 
 @pytest.fixture(scope="module")
-def wide() -> ImageModel:
-    """A model so wide that weights make up most of its files."""
-    model = tiny_model(hidden_size=128, intermediate_size=256)
-    return ImageModel(model, "wide", (0.5, 0.4, 0.3), (0.5, 0.5, 0.25), "MIT")
-
-
-@pytest.fixture(scope="module")
-def built(wide: ImageModel, tmp_path_factory: pytest.TempPathFactory) -> Built:
-    folder = tmp_path_factory.mktemp("int8")
-    build_artifacts(wide, BuildOptions("last-1", engines=(STEP,), backbone_dtype="int8"), folder, command="test")
+def built(built_once: BuiltOnce) -> Built:
+    folder = int8_artifacts(built_once)
     return load_manifest(folder), folder
 
 
@@ -106,14 +98,14 @@ def test_quantization_does_not_depend_on_other_examples_in_the_batch(built: Buil
     np.testing.assert_allclose(engine.features(loud)[2:3], engine.features(IMAGES[2:3]), rtol=1e-5, atol=1e-5)
 
 
-def test_an_int8_backbone_does_not_affect_the_exported_model(wide: ImageModel, built: Built) -> None:
+def test_an_int8_backbone_does_not_affect_the_exported_model(built: Built) -> None:
     manifest, folder = built
     paths = artifact_paths(manifest, folder)
     files = {role: paths[role] for role in whole_model_roles(manifest)}
     weights = read_weights(manifest, files, np.fromfile(paths["trainable"], "<f4"))
     (found,) = InferenceSession(inference_model(manifest, files, weights)).run(None, {"pixel_values": IMAGES})
     with torch.no_grad():
-        expected = wide.module(torch.from_numpy(IMAGES)).logits.numpy()
+        expected = wide_vit().module(torch.from_numpy(IMAGES)).logits.numpy()
     np.testing.assert_allclose(found, expected, rtol=1e-4, atol=1e-6)
 
 
@@ -143,7 +135,10 @@ def test_int8_products_of_adjacent_weights_and_any_activations_fit_into_16_bits(
     assert relative_error(values * scales, weights) < 0.01
 
 
-@pytest.mark.parametrize("activation", [torch.nn.GELU(), torch.nn.ReLU(), torch.nn.Tanh()])
+@pytest.mark.parametrize(
+    "activation", [torch.nn.GELU(), torch.nn.ReLU(), torch.nn.Tanh()], ids=["GELU", "ReLU", "tanh"]
+)
+@pytest.mark.in_ci("GELU")
 def test_activations_of_any_range_are_quantized_closely(activation: torch.nn.Module, tmp_path: Path) -> None:
     model = perceptron(torch.nn.Linear(6, 80), activation, torch.nn.Linear(80, 8))
     build_artifacts(model, BuildOptions("3.*", engines=(STEP,), backbone_dtype="int8"), tmp_path, command="test")

@@ -31,9 +31,8 @@ def whole_trainer(manifest: ArtifactManifest, directory: Path) -> NativeTrainer:
     return NativeTrainer(manifest, {role: path for role, path in paths.items() if role != "prefix_model"})
 
 
-@pytest.mark.parametrize(
-    "mode", ["head", "last-1", *(pytest.param(mode, marks=pytest.mark.large) for mode in ("head-weight", "last-2"))]
-)
+@pytest.mark.parametrize("mode", SPLIT)
+@pytest.mark.in_ci("head", "head-weight", "last-1")
 def test_backbone_and_suffix_compute_the_same_as_the_whole_model(build: Build, mode: str) -> None:
     manifest, directory, trainer = build(mode)
     assert manifest.prefix is not None
@@ -106,7 +105,7 @@ def test_a_manifest_needs_both_the_backbone_and_its_files(build: Build) -> None:
 
 
 @pytest.mark.parametrize(
-    "modes", [("head", "last-1", "full"), pytest.param(("last-1", "last-2", "full"), marks=pytest.mark.large)]
+    "modes", [("head", "last-1", "full"), pytest.param(("last-1", "last-2", "full"), marks=pytest.mark.full)]
 )
 def test_the_estimated_memory_grows_with_the_trained_parameters(build: Build, modes: tuple[str, ...]) -> None:
     manifests = [build(mode)[0] for mode in modes]

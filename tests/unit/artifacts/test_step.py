@@ -12,19 +12,21 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.building.step.decompositions import average_pool_backward, convolution_backward, max_pool_backward
 from fedbus.artifacts.building.step.parity_check import FLOAT16_TOLERANCE
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import STEP, STEP_HALF, ArtifactManifest
+from fedbus.artifacts.manifest import STEP, ArtifactManifest, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.artifacts.sources.text_models import MAX_CLASSES, is_language_model, load_language_model
 from fedbus.data.tokens import BYTES
+from tests.conftest import BuiltOnce
+from tests.unit.artifacts.shared_builds import module_artifacts
 from tests.unit.artifacts.zoo import CLASSIFIERS, LANGUAGE_MODELS, MODULES, hugging_face
 
 aten = torch.ops.aten
 EXACT = 1e-5
 
 
-def built(model: Model, mode: str, folder: Path, *more: str) -> ArtifactManifest:
-    return build_artifacts(model, BuildOptions(mode, engines=(STEP, *more)), folder, command="test")
+def built(model: Model, mode: str, folder: Path) -> ArtifactManifest:
+    return build_artifacts(model, BuildOptions(mode, engines=(STEP,)), folder, command="test")
 
 
 @pytest.mark.parametrize(
@@ -35,9 +37,8 @@ def built(model: Model, mode: str, folder: Path, *more: str) -> ArtifactManifest
     ],
 )
 @pytest.mark.in_ci("logistic regression", "attention")
-def test_models_of_many_operators_train_as_in_torch(name: str, tmp_path: Path) -> None:
-    torch.manual_seed(0)
-    build = built(MODULES[name](), "full", tmp_path, STEP_HALF).build
+def test_models_of_many_operators_train_as_in_torch(name: str, built_once: BuiltOnce) -> None:
+    build = load_manifest(module_artifacts(built_once, name)).build
     assert build.max_update_error is not None
     assert build.max_update_error < EXACT
     assert build.half_update_error is not None

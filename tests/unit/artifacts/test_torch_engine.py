@@ -32,6 +32,8 @@ from fedbus.artifacts.sources.text_models import load_text_classifier
 from fedbus.artifacts.torch_engine.device import DeviceError, bytes_per_call, computing, describe, open_device
 from fedbus.artifacts.torch_engine.engine import TorchEngine
 from fedbus.artifacts.torch_engine.graph import OperatorUnknownError
+from tests.conftest import BuiltOnce
+from tests.unit.artifacts.shared_builds import int8_artifacts
 from tests.unit.artifacts.test_batch_norms import Net
 from tests.unit.artifacts.test_loops import Sensors
 from tests.unit.artifacts.test_text_classifier import SIZES, with_tokenizer
@@ -88,7 +90,6 @@ BUILT = {
     "bidirectional GRU": (lambda _: Model(Sensors("bidirectional GRU"), Vectors(10), 3), options()),
     "frozen ResNet": (pretrained("ResNet"), options("head")),
     "float16": (pretrained("ViT"), options("last-1", backbone_dtype="float16")),
-    "int8": (pretrained("ViT"), options("last-1", backbone_dtype="int8")),
 }
 Artifacts = tuple[ArtifactManifest, dict[str, Path]]
 
@@ -120,16 +121,24 @@ FURTHER = {
     scope="module",
     params=[
         *SHIPPED,
+        pytest.param("int8", marks=pytest.mark.large),
         *(pytest.param(name, marks=pytest.mark.full if name in FURTHER else pytest.mark.large) for name in BUILT),
     ],
 )
-def artifacts(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Artifacts:
+def artifacts(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, built_once: BuiltOnce
+) -> Artifacts:
     if request.param in SHIPPED:
         return artifacts_in(SHIPPED[request.param])
-    (make, chosen), folder = BUILT[request.param], tmp_path_factory.mktemp("torch")
-    torch.manual_seed(0)
-    build_artifacts(make(folder / "base"), chosen, folder / "built", command="test")
-    return artifacts_in(folder / "built")
+    if request.param == "int8":
+        return artifacts_in(int8_artifacts(built_once))
+    make, chosen = BUILT[request.param]
+
+    def build(folder: Path) -> None:
+        torch.manual_seed(0)
+        build_artifacts(make(tmp_path_factory.mktemp("base")), chosen, folder, command="test")
+
+    return artifacts_in(built_once(f"torch engine {request.param}", build))
 
 
 def base_of(artifacts: Artifacts) -> Any:

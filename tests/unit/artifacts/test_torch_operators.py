@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import pkgutil
 import re
 import warnings
+from importlib import import_module
 from typing import Any
 
 import numpy as np
@@ -11,7 +13,8 @@ import onnx
 import pytest
 import torch
 from onnx import numpy_helper
-from onnx.backend.test.case.node import collect_testcases
+from onnx.backend.test.case import node as specification
+from onnx.backend.test.case.test_case import TestCase as Example
 
 from fedbus.artifacts.torch_engine.graph import DeviceWeights, Graph, OperatorUnknownError
 from fedbus.artifacts.torch_engine.operators import OPERATORS, PLAIN_INPUTS
@@ -28,11 +31,23 @@ def results(graph: onnx.GraphProto, inputs: dict[str, Any], device: torch.device
     return torch.func.vmap(run)({name: torch.tensor(np.stack([x, x])).to(device) for name, x in inputs.items()})
 
 
+def examples_of_our_operators() -> list[Example]:
+    """Return ONNX's examples of the operators of the engine. ``collect_testcases`` would compute all others too."""
+    operators = {name.lower() for name in OPERATORS}
+    for module in pkgutil.iter_modules(specification.__path__):
+        # The modules have names such as "batch_normalization", "and_" and "rangeop".
+        operator = module.name.replace("_", "").removesuffix("op")
+        if operator in operators:
+            # The import computes the examples, and adds them to one list.
+            import_module(f"{specification.__name__}.{module.name}")
+    return specification._NodeTestCases
+
+
 @pytest.mark.large
 def test_each_example_is_computed_for_several_users_or_refused() -> None:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
-        cases = collect_testcases(None)
+        cases = examples_of_our_operators()
     passed, wrong = set(), {}
     for case in cases:
         graph, (inputs, outputs) = case.model.graph, case.data_sets[0]

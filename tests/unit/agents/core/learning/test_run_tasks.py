@@ -27,7 +27,8 @@ from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, lo
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model
 from fedbus.bus.schemas.values import Ref
-from tests.unit.artifacts.zoo import MODULES
+from tests.conftest import BuiltOnce
+from tests.unit.artifacts.shared_builds import module_artifacts
 
 REF = Ref(name="sha256-" + "0" * 64, size=12, sha256="0" * 64)
 COUNTS = (10, 3, 8, 0, 6)
@@ -112,9 +113,11 @@ def test_users_trained_together_get_the_updates_and_metrics_of_users_trained_alo
 
 
 @pytest.mark.large
-def test_a_language_model_with_its_embeddings_is_trained_together(tmp_path: Path) -> None:
-    manifest = build_artifacts(MODULES["attention"](), BuildOptions("full", engines=(STEP,)), tmp_path, command="test")
-    files, base = artifact_paths(manifest, tmp_path), np.fromfile(tmp_path / manifest.files["trainable"].path, "<f4")
+def test_a_language_model_with_its_embeddings_is_trained_together(built_once: BuiltOnce) -> None:
+    folder = module_artifacts(built_once, "attention")
+    manifest = load_manifest(folder)
+    files = artifact_paths(manifest, folder)
+    base = np.fromfile(files["trainable"], "<f4")
     tokens = np.random.default_rng(2).integers(0, 30, (3, 4, 9))
     inputs, targets = tokens[..., :-1].astype(np.float32), tokens[..., 1:]
     together, alone = ManyUsersEngine(manifest, files), StepEngine(manifest, files)

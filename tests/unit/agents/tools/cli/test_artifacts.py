@@ -31,7 +31,7 @@ from tests.unit.data.pictures import labels_by_picture, picture, save
 @pytest.fixture(scope="module")
 def model_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("model")
-    tiny_model().save_pretrained(folder)
+    tiny_model(num_hidden_layers=1).save_pretrained(folder)
     return folder
 
 
@@ -106,9 +106,8 @@ def fedbus(*arguments: object) -> str:
 @pytest.mark.large
 def test_a_model_with_two_classes_of_one_name_goes_all_the_way(tmp_path: Path) -> None:
     names = imagenet_like_names()
-    tiny_model(
-        id2label=dict(enumerate(names)), label2id={name: index for index, name in enumerate(names)}
-    ).save_pretrained(tmp_path / "model")
+    ids = {name: index for index, name in enumerate(names)}
+    tiny_model(num_hidden_layers=1, id2label=dict(enumerate(names)), label2id=ids).save_pretrained(tmp_path / "model")
     (tmp_path / "labels.txt").write_text("\n".join(names))
     for folder in ("crane", "crane (517)", "ski"):
         save(picture(1), tmp_path / "pictures" / folder / "1.png")

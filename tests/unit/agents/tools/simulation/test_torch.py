@@ -74,7 +74,10 @@ def test_a_run_ends_as_with_onnxruntime_and_names_its_engine(
 def test_frozen_layers_run_once_for_the_same_examples(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("fedbus.agents.runtime.feature_store.cache_folder", lambda: tmp_path)
     options, folder = BuildOptions("head", engines=(STEP,)), tmp_path / "head"
-    build_artifacts(load_base(str(DEFAULT_ARTIFACTS / "base")), options, folder, command="test")
+    base = load_base(str(DEFAULT_ARTIFACTS / "base"))
+    # Each frozen layer adds seconds to the build.
+    del base.model.vit.layers[1:]
+    build_artifacts(base, options, folder, command="test")
     first = simulated(folder, {"training": ALL}, engine="torch")
     assert_alike(first, simulated(folder, {"training": ALL}))
     monkeypatch.setattr(TorchEngine, "features", lambda *_: pytest.fail("the features are known"))
