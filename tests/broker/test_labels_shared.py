@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,6 +13,8 @@ from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.recording.files import load_recording
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.fashion_mnist import USERS
+from tests.broker.commands import run_module
+from tests.commands.program import COMMAND
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
 pytestmark = pytest.mark.timeout(180)
@@ -38,40 +37,32 @@ def few(tmp_path: Path) -> Path:
 
 
 @pytest.mark.large
-def test_a_demo_asks_nothing_that_labels_run_has_paid_for_and_uses_its_file(
+async def test_a_demo_asks_nothing_that_labels_run_has_paid_for_and_uses_its_file(
     server: LabelServer, few: Path, tmp_path: Path
 ) -> None:
     # Put the default cache into the folder of the test.
     env = {"OPENAI_API_KEY": "key", "OPENAI_BASE_URL": server.url, "XDG_CACHE_HOME": str(tmp_path / "cache")}
 
-    def fedbus(*arguments: object, **more: str) -> None:
-        done = subprocess.run(
-            [sys.executable, "-m", "fedbus.agents.tools.cli", *map(str, arguments)],
-            capture_output=True,
-            text=True,
-            timeout=150,
-            check=False,
-            cwd=tmp_path,
-            env={**os.environ, **env, **more},
-        )
-        assert done.returncode == 0, f"{done.stdout[-2000:]}\n{done.stderr[-2000:]}"
+    async def fedbus(*arguments: object, **more: str) -> None:
+        code, output = await run_module(COMMAND, *map(str, arguments), **env | more)
+        assert code == 0, output[-4000:]
 
-    def labels_of_a_demo(out: Path, *arguments: str, **more: str) -> dict[str, tuple[int | None, ...]]:
+    async def labels_of_a_demo(out: Path, *arguments: str, **more: str) -> dict[str, tuple[int | None, ...]]:
         sizes = ["--users", 2, "--images", 4, "--rounds", 1, "--clients", "native:1"]
         data = ["--data", few, "--held-out", DEFAULT_HELD_OUT_DATA]
-        fedbus("demo", *sizes, *data, "--out", out, *arguments, **more)
+        await fedbus("demo", *sizes, *data, "--out", out, *arguments, **more)
         events = [stored.event.data for stored in load_recording(out / "recording.jsonl.gz").events]
         return {data.user: data.labels for data in events if isinstance(data, ImagesLabelled)}
 
-    fedbus("data", "labels", "run", few, "-o", tmp_path / "labels.json")
+    await fedbus("data", "labels", "run", few, "-o", tmp_path / "labels.json")
     asked = len(server.requests)
     assert sorted(server.asked) == sorted(int(image.reshape(-1)[0]) for image in load_dataset(few).images)
-    events = labels_of_a_demo(tmp_path / "asked", "--labeller", "openai")
+    events = await labels_of_a_demo(tmp_path / "asked", "--labeller", "openai")
     assert len(server.requests) == asked
     assert (tmp_path / "cache" / "fedbus" / "labels.sqlite").exists()
 
-    recorded = {"OPENAI_BASE_URL": "http://127.0.0.1:9", "FEDBUS_LABELS_FILE": "labels.json"}
-    assert labels_of_a_demo(tmp_path / "read", "--labeller", "recorded", **recorded) == events
+    recorded = {"OPENAI_BASE_URL": "http://127.0.0.1:9", "FEDBUS_LABELS_FILE": str(tmp_path / "labels.json")}
+    assert await labels_of_a_demo(tmp_path / "read", "--labeller", "recorded", **recorded) == events
     assert len(server.requests) == asked
 
 

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import contextlib
 import gzip
-import os
 import stat
-import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -31,7 +28,9 @@ from fedbus.bus.broker.topology import DLQ_STREAM, TOKEN_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import EVENT_STREAM, events_of_type
 from fedbus.bus.schemas.tokens import new_token
+from tests.broker.commands import run_module
 from tests.chaos.system import environment
+from tests.commands.program import COMMAND
 from tests.conftest import wait_for
 from tests.run_options import config_of_options
 from tests.small_data import sources
@@ -78,8 +77,8 @@ async def use(system: System, server: LabelServer, folder: Path) -> Left:
     token, record = new_token("watch")
     connection = system.connection
     system.start_clients(ClientMix(native=1))
-    guessing = [sys.executable, "-m", "fedbus.agents.client", "--gateway", connection.gateway_url, "--name", "guessing"]
-    texts = {"guessing": await run(os.environ | {"FEDBUS_GATEWAY_JOIN_TOKEN": GUESS}, *guessing)}
+    guessing = ["fedbus.agents.client", "--gateway", connection.gateway_url, "--name", "guessing"]
+    texts = {"guessing": await run({"FEDBUS_GATEWAY_JOIN_TOKEN": GUESS}, *guessing)}
     async with Bus.connect(connection.settings(), name="test", wait_s=10) as bus:
         await bus.tokens.put(record)
         await finished(bus, GOOD)
@@ -88,7 +87,7 @@ async def use(system: System, server: LabelServer, folder: Path) -> Left:
         # What nobody understands lies on the dead letters, with what is said of it.
         await bus.connection.js.publish(f"ev.{GOOD}.run.started", b"nonsense")
         await wait_for(bus.dead_letters)
-        env = os.environ | connection.env("cli") | {"FEDBUS_LOG_JSON": "1"}
+        env = connection.env("cli") | {"FEDBUS_GATEWAY_JOIN_TOKEN": JOIN, "FEDBUS_LOG_JSON": "1"}
         for name, arguments in {
             "record": ("record", GOOD, "-o", str(folder / "run.jsonl.gz"), "--include", "all"),
             "replay": ("replay", str(folder / "run.jsonl.gz")),
@@ -102,7 +101,7 @@ async def use(system: System, server: LabelServer, folder: Path) -> Left:
             "refused by the broker": ("verify", GOOD),
         }.items():
             wrong = {"NATS_PASSWORD": GUESS} if name == "refused by the broker" else {}
-            texts[name] = await run(env | wrong, sys.executable, "-m", "fedbus.agents.tools.cli", *arguments)
+            texts[name] = await run(env | wrong, COMMAND, *arguments)
     texts |= await messages(connection.settings())
     for path in (*folder.rglob("*.log"), *folder.glob("report*/*"), *folder.rglob("gateway.url")):
         texts[str(path.relative_to(folder))] = path.read_bytes()
@@ -121,17 +120,10 @@ async def finished(bus: Bus, run: str) -> None:
     assert done.event.data.status == ("completed" if run == GOOD else "failed")
 
 
-async def run(env: dict[str, str], *arguments: str) -> bytes:
-    """What a program says until it ends."""
-    process = await asyncio.create_subprocess_exec(
-        *arguments,
-        env=env,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-    )
-    async with asyncio.timeout(60):
-        said, _ = await process.communicate()
-    return said
+async def run(variables: dict[str, str], *words: str) -> bytes:
+    """Return all that ``python -m WORDS`` prints."""
+    _, output = await run_module(*words, **variables)
+    return output.encode()
 
 
 async def messages(settings: BusSettings) -> dict[str, bytes]:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import signal
 import sys
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import Protocol
 
 import numpy as np
 
@@ -23,23 +25,41 @@ from fedbus.bus.schemas.values import Ref
 from tests.builders import assigned, config, planned, run_started, submitted
 
 DEADLINE_S = 900.0
+MODULE = "fedbus.agents.aggregator"
+
+
+class Process(Protocol):
+    """A new or a forked process."""
+
+    @property
+    def pid(self) -> int: ...
+
+    def send_signal(self, number: int, /) -> None: ...
+
+    async def wait(self) -> int: ...
+
+
+async def spawn(variables: dict[str, str], log: Path) -> Process:
+    """Start an aggregator as a new Python process, which shares no memory with others."""
+    with log.open("ab") as output:
+        return await asyncio.create_subprocess_exec(sys.executable, "-P", "-m", MODULE, env=variables, stderr=output)
 
 
 @contextlib.asynccontextmanager
 async def aggregators(
-    server: EmbeddedServer, count: int, log: Path, environment: Mapping[str, str] | None = None
-) -> AsyncIterator[list[asyncio.subprocess.Process]]:
+    server: EmbeddedServer,
+    count: int,
+    log: Path,
+    environment: Mapping[str, str] | None = None,
+    start_one: Callable[[dict[str, str], Path], Awaitable[Process]] = spawn,
+) -> AsyncIterator[list[Process]]:
     """Run ``count`` aggregators until the end of the block, which begins when all know each other."""
     variables = os.environ | {"NATS_URL": server.url, "NATS_TOKEN": server.token} | dict(environment or {})
-    argv = (sys.executable, "-P", "-m", "fedbus.agents.aggregator")
     async with (
         Bus.connect(server.settings, name="test", wait_s=30) as bus,
         bus.subscribe_live(Heartbeat, role=AGGREGATOR) as heartbeats,
     ):
-        with log.open("ab") as output:
-            processes = [
-                await asyncio.create_subprocess_exec(*argv, env=variables, stderr=output) for _ in range(count)
-            ]
+        processes = [await start_one(variables, log) for _ in range(count)]
         try:
             received: Counter[str] = Counter()
             async with asyncio.timeout(DEADLINE_S):
@@ -53,7 +73,7 @@ async def aggregators(
         finally:
             for process in processes:
                 with contextlib.suppress(ProcessLookupError):
-                    process.terminate()
+                    process.send_signal(signal.SIGTERM)
             await asyncio.gather(*(process.wait() for process in processes))
 
 

@@ -18,8 +18,18 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
-from tests.broker.aggregator.at_work import aggregators, plan, put_updates, start, submit_all, until_model
+from tests.broker.aggregator.at_work import (
+    MODULE,
+    Process,
+    aggregators,
+    plan,
+    put_updates,
+    start,
+    submit_all,
+    until_model,
+)
 from tests.builders import model_digest, rounds_of
+from tests.commands.conftest import shared_forks
 from tests.small_data import sources
 
 ALWAYS = {"FEDBUS_AGGREGATOR_SPLIT_MB": "0"}
@@ -32,6 +42,11 @@ async def nats(tmp_path: Path) -> AsyncIterator[EmbeddedServer]:
     """Start a broker for each test, because all runs here have the same name."""
     async with embedded_server(tmp_path / "aggregators") as server:
         yield server
+
+
+async def fork(variables: dict[str, str], log: Path) -> Process:
+    """Start an aggregator without importing its modules again."""
+    return await asyncio.to_thread(shared_forks().start, log.parent, [MODULE], variables, log)
 
 
 async def model_of_a_round(bus: Bus) -> ModelPublished:
@@ -58,7 +73,7 @@ async def check(bus: Bus, published: ModelPublished) -> None:
 async def test_several_aggregators_compute_the_same_model_as_one(
     nats: EmbeddedServer, bus: Bus, tmp_path: Path, count: int
 ) -> None:
-    async with aggregators(nats, count, tmp_path / "log", ALWAYS):
+    async with aggregators(nats, count, tmp_path / "log", ALWAYS, fork):
         await check(bus, await model_of_a_round(bus))
     assert (tmp_path / "log").read_text().count(f"split among {count} aggregators") == count
 
@@ -68,7 +83,7 @@ async def test_a_run_with_split_rounds_passes_verification_and_replay(
     nats: EmbeddedServer, bus: Bus, tmp_path: Path, unique_run: str
 ) -> None:
     others = [name for name in BODIES if name != "aggregator"]
-    async with aggregators(nats, 2, tmp_path / "log", ALWAYS), running(nats, *others):
+    async with aggregators(nats, 2, tmp_path / "log", ALWAYS, fork), running(nats, *others):
         config = small(rounds=2, users=16, strategy="fedadam").model_copy(update={"clip_to_median": 1.5})
         await start_run(bus, unique_run, config, sources())
         await bus.publish(RoundStarted(run=unique_run, round=1))
@@ -92,6 +107,6 @@ async def test_the_model_is_the_same_after_an_aggregator_is_killed(
 ) -> None:
     (tmp_path / "hit").mkdir()
     crash = {"FEDBUS_CRASH_AT": point, "FEDBUS_CRASH_ONCE": str(tmp_path / "hit")}
-    async with aggregators(nats, 3, tmp_path / "log", ALWAYS | crash):
+    async with aggregators(nats, 3, tmp_path / "log", ALWAYS | crash, fork):
         await check(bus, await model_of_a_round(bus))
     assert [file.name for file in (tmp_path / "hit").iterdir()] == [point]

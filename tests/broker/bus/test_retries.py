@@ -26,6 +26,7 @@ from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.workers.consumer import PullConsumer
 from fedbus.bus.workers.worker import DeadLetterMalformedError, DeadLetterUnclaimedError, RetryConsumer, work
 from tests.broker.bus.conftest import failed
+from tests.broker.commands import run_command
 from tests.conftest import wait_for
 
 
@@ -342,39 +343,24 @@ async def test_the_command_retries_one_dead_letter_or_all(tmp_path: Path) -> Non
         await wait_for(lambda: _count(bus, 4))
         handler.broken = False
         first = next(dead_letter.sequence for dead_letter in await bus.dead_letters() if dead_letter.consumer == "shop")
-        assert await fedbus(nats, "dlq", "retry", str(first)) == (0, f"{first} sent to shop again\n")
+        assert await run_command(nats, "dlq", "retry", str(first)) == (0, f"{first} sent to shop again\n")
         await wait_for(lambda: _count(bus, 3))
-        code, output = await fedbus(nats, "dlq", "retry", "--all")
+        code, output = await run_command(nats, "dlq", "retry", "--all")
         assert code == 0
         assert "2 dead letters retried, 1 cannot be retried" in output
         assert "[letter_malformed]" in output
         await wait_for(lambda: _count(bus, 1))
         (stays,) = await bus.dead_letters()
-        code, output = await fedbus(nats, "dlq", "retry", str(stays.sequence))
+        code, output = await run_command(nats, "dlq", "retry", str(stays.sequence))
         assert (code, "[letter_malformed]" in output) == (1, True)
-        code, output = await fedbus(nats, "dlq", "retry", "999")
+        code, output = await run_command(nats, "dlq", "retry", "999")
         assert (code, "[letter_unknown]" in output) == (1, True)
-        assert (await fedbus(nats, "dlq", "retry"))[0] == 2
+        assert (await run_command(nats, "dlq", "retry"))[0] == 2
         assert json.loads(stays.body) == json.loads(other)
-        assert (await fedbus(nats, "dlq", "remove", str(stays.sequence)))[0] == 0
+        assert (await run_command(nats, "dlq", "remove", str(stays.sequence)))[0] == 0
         assert await _count(bus, 0)
     assert sorted(handler.handled) == [1, 2, 3]
 
 
 async def _count(bus: Bus, count: int) -> bool:
     return len(await bus.dead_letters()) == count
-
-
-async def fedbus(nats: EmbeddedServer, *arguments: str) -> tuple[int, str]:
-    """Run the command, and return its exit code and output."""
-    environment = {**os.environ, "NATS_URL": nats.url, "NATS_TOKEN": nats.token, "COLUMNS": "200"}
-    process = await asyncio.create_subprocess_exec(
-        sys.executable,
-        *("-m", "fedbus.agents.tools.cli", *arguments),
-        env=environment,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-    )
-    output, _ = await asyncio.wait_for(process.communicate(), 60)
-    assert process.returncode is not None
-    return process.returncode, output.decode()

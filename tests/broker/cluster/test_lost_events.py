@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import sys
 from pathlib import Path
 
 import httpx
@@ -22,6 +20,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, events_of_type
+from tests.broker.commands import run_command
 from tests.broker.test_telemetry import agent
 from tests.chaos.system import small
 from tests.conftest import wait_for
@@ -122,14 +121,5 @@ async def test_a_lost_start_is_named_by_watch_and_by_the_gateway(tmp_path: Path)
 
 async def command(server: EmbeddedServer, *arguments: str) -> str:
     """Run a fedbus command until it ends, and return its output."""
-    settings = server.settings
-    assert settings.token is not None
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.agents.tools.cli", *arguments),
-        env={**os.environ, "NATS_URL": settings.url, "NATS_TOKEN": settings.token.get_secret_value(), "COLUMNS": "200"},
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-    )
-    async with asyncio.timeout(3 * WITHIN_S):
-        output, _ = await process.communicate()
-    return output.decode()
+    _, output = await run_command(server, *arguments)
+    return output
