@@ -9,6 +9,7 @@ import itertools
 import json
 import math
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -139,8 +140,8 @@ def _dimension(name: str, values: Any) -> Dimension:
 
 
 def _distinct(name: str, choices: Sequence[Choice]) -> tuple[Choice, ...]:
-    labels = [choice.label for choice in choices]
-    repeated = [label for label in labels if labels.count(label) > 1]
+    counts = Counter(choice.label for choice in choices)
+    repeated = [label for label, count in counts.items() if count > 1]
     if repeated:
         raise RunFileError(f"{name} has {repeated[0]} more than once", hint="leave one of them out")
     return tuple(choices)
