@@ -11,7 +11,7 @@ export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 export PYTHONDONTWRITEBYTECODE :=
 PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-dev demo scenario example table wheel client check test test-slow test-full test-docs test-large test-upgrade test-versions lint format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-dev demo scenario example table wheel client check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
 
 help:           ## Say what can be made.
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
@@ -63,7 +63,7 @@ check: setup-dev  ## Check style and types, and pass the tests that need no torc
 test:           ## Pass lint, types and the quick tests; among them the main job, sites, a visitor, kills and a replay.
 	@sh .ci/needs.sh test
 	@$(MAKE) --no-print-directory setup-dev
-	@$(MAKE) --no-print-directory -j2 --output-sync=target lint page-tests $(VENV)/compiled
+	@$(MAKE) --no-print-directory -j2 --output-sync=target lint-python $(VENV)/compiled page-tests lint-page
 	@$(MAKE) --no-print-directory pytest
 
 test-slow: setup-dev $(VENV)/compiled  ## Pass the other tests of CI. tests/division.py divides them.
@@ -84,11 +84,15 @@ test-upgrade: setup-dev  ## Install each released version with pip, leave runs a
 test-versions: $(VENV)/bin/uv  ## Pass quick tests with the oldest allowed packages, and with the newest on Python 3.14.
 	@sh .ci/versions.sh $(ARGS)
 
-lint: setup-dev  ## Check style, types and layers.
+lint: lint-python lint-page  ## Check style, types and layers.
+
+lint-python: setup-dev
 	@$(VENV)/bin/ruff check .
 	@$(VENV)/bin/ruff format --check .
 	@$(VENV)/bin/mypy
 	@$(VENV)/bin/lint-imports --no-logo >/dev/null || $(VENV)/bin/lint-imports --no-logo
+
+lint-page: setup
 	@cd $(PAGE) && npm run --silent check
 
 docs: setup-dev  ## Write anew what of the documentation follows from the code.
@@ -170,7 +174,8 @@ $(VENV)/installed-dev: $(VENV)/installed
 	@touch $@
 
 # Python compiles modules at their first import. Each worker of pytest would do that at the same time.
-$(VENV)/compiled: $(VENV)/installed-dev
+$(VENV)/compiled: $(VENV)/installed-dev tests/collect_rarely.pth
+	@cp tests/collect_rarely.pth $(VENV)/lib/python3*/site-packages/
 	@$(PY) -m pytest --collect-only -qq >$@.txt || { cat $@.txt; exit 1; }
 	@touch $@
 
