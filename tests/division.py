@@ -23,10 +23,19 @@ END_TO_END = (
     # Killed processes.
     "tests/chaos/test_crash_matrix.py::test_crashes_of_four_processes_and_the_broker_change_nothing",
 )
-QUICK = (*END_TO_END, "tests/broker/bus", "tests/broker/gateway", "tests/property", "tests/replay", "tests/unit")
+QUICK = (
+    *END_TO_END,
+    "tests/broker/bus",
+    "tests/broker/gateway/test_client.py",
+    "tests/broker/gateway/test_http.py",
+    "tests/broker/gateway/test_tasks.py",
+    "tests/broker/gateway/test_tokens.py",
+    "tests/property",
+    "tests/replay",
+    "tests/unit",
+)
 NOT_QUICK = (
     # These tests need torch.
-    "tests/broker/gateway/test_photos.py",
     "tests/unit/agents/core/learning/test_run_tasks.py",
     "tests/unit/agents/core/rounds/test_running_statistics.py",
     "tests/unit/agents/labeller/test_forward_pass.py",
@@ -40,6 +49,11 @@ NOT_QUICK = (
     "tests/unit/agents/tools/experiments",
     "tests/unit/agents/tools/simulation",
     "tests/unit/fedbus",
+    # These tests start many programs, or import large packages of others.
+    "tests/unit/agents/tools/exports",
+    "tests/unit/agents/tools/sites/test_code_learner.py",
+    "tests/unit/agents/tools/sites/test_flower_apps.py",
+    "tests/unit/benchmarks",
 )
 """Exceptions within the folders of ``QUICK``."""
 SLOW_MARKS = frozenset({"large", "chaos", "docs", "upgrade", "full"})
