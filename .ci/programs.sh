@@ -1,9 +1,9 @@
 #!/bin/sh
-# Installs the programs that only some tests use. Without one of them, its tests are skipped and name it.
+# Installs Chromium, and the programs that only some tests use. Without one of those, its tests are skipped and name it.
 set -eu
 cd "$(dirname "$0")/.."
 
-PACKAGES="caddy firefox-esr haproxy nginx tuxpaint-stamps-default zsh"
+PACKAGES="caddy chromium firefox-esr haproxy nginx tuxpaint-stamps-default zsh"
 if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     apt-get update -q >/dev/null
     # At run level 1, Debian does not start the servers that it installs.

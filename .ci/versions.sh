@@ -45,20 +45,36 @@ newest_python() {
     fi
 }
 
-# check NAME PYTHON REQUIREMENTS [ARGUMENTS OF PYTEST]
-check() {
+# install NAME PYTHON REQUIREMENTS
+install() {
     name=$1 programs=$folder/$1/bin
     $uv venv --python "$2" "$folder/$name"
     $uv pip install --python "$programs/python" -r "$3" -r "$folder/tools.txt"
     $uv pip install --python "$programs/python" --no-deps -e .
+}
+
+# check NAME [ARGUMENTS OF PYTEST]
+check() {
+    name=$1 programs=$folder/$1/bin
     echo "== $name versions on $("$programs/python" --version)"
     $uv pip freeze --python "$programs/python" --exclude-editable | paste -sd ' '
-    shift 3
+    shift
     # Packages warn of each other's deprecations, which Python does not show to users.
-    PATH="$programs:$PATH" "$programs/python" -m pytest -q -n 2 --dist loadfile -W ignore::DeprecationWarning "$@"
+    PATH="$programs:$PATH" "$programs/python" -m pytest -q -W ignore::DeprecationWarning "$@"
 }
 
 grep -iE '^(hypothesis|pytest|polars==)' constraints.txt >"$folder/tools.txt"
 .venv/bin/python .ci/requirements.py --oldest >"$folder/oldest.txt"
-check oldest .venv/bin/python "$folder/oldest.txt" "$@"
-check newest "$(newest_python)" pyproject.toml "$@"
+install oldest .venv/bin/python "$folder/oldest.txt"
+install newest "$(newest_python)" pyproject.toml
+
+# Each environment gets one process, because a second one would compile and import the same modules again.
+check oldest "$@" >"$folder/oldest.log" 2>&1 &
+oldest=$!
+check newest "$@" >"$folder/newest.log" 2>&1 &
+newest=$!
+code=0
+wait "$oldest" || code=$?
+wait "$newest" || code=$?
+cat "$folder/oldest.log" "$folder/newest.log"
+exit "$code"
