@@ -23,7 +23,9 @@ ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 RUN = ("run", "start", "--users", "4", "--images", "4", "--rounds", "2", "--name", "shop", "--go")
 
 
-async def in_a_terminal(shell: Shell, *words: str, until: str = "", **environment: str) -> tuple[str, int]:
+async def in_a_terminal(
+    shell: Shell, *words: str, until: str = "", has_drawn: asyncio.Event | None = None, **environment: str
+) -> tuple[str, int]:
     """All that a command writes into a terminal until it ends, or has said ``until`` and got Ctrl-C; its exit code."""
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", HEIGHT, WIDTH, 0, 0))
@@ -51,6 +53,8 @@ async def in_a_terminal(shell: Shell, *words: str, until: str = "", **environmen
                 except OSError:
                     # Nobody has the terminal any more.
                     break
+                if has_drawn is not None and SHOW.encode() in said:
+                    has_drawn.set()
                 if until and until in said.decode(errors="ignore"):
                     os.write(ours, b"\x03")
                     until = ""
@@ -72,7 +76,10 @@ def pictures(said: str) -> list[list[str]]:
 async def test_a_run_and_its_bus_are_seen_in_a_small_terminal_and_without_one(shell: Shell) -> None:
     await (await shell.start("up", "--port", "0", "--nats-port", "0")).says("Stop with Ctrl-C")
     await shell.run(*RUN)
-    watching = asyncio.create_task(in_a_terminal(shell, "watch", "shop"))
+    has_drawn = asyncio.Event()
+    watching = asyncio.create_task(in_a_terminal(shell, "watch", "shop", has_drawn=has_drawn))
+    # A client could finish the run before the command has started.
+    await asyncio.wait_for(has_drawn.wait(), 90)
     await (await shell.start("client", "--native", "1")).says("connected to")
     said, code = await watching
     assert code == 0
