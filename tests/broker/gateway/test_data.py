@@ -72,10 +72,12 @@ async def upload(page: httpx.AsyncClient, name: str, content: bytes) -> str:
 async def prepared(page: httpx.AsyncClient, path: str, **options: object) -> dict[str, Any]:
     """Prepare an upload and return its state when that is over."""
     state = (await page.post(f"{path}/prepare", json={"options": options})).json()
+    pause_s = 0.1
     async with asyncio.timeout(PREPARED_S):
         while state["phase"] != "over":
-            # The gateway runs a process, whose end no event announces.
-            await asyncio.sleep(0.1)
+            # The gateway runs a process, whose end no event announces. A long build gets fewer requests.
+            await asyncio.sleep(pause_s)
+            pause_s = min(1.1 * pause_s, 1.0)
             state = (await page.get(path)).json()
     return dict(state)
 
