@@ -12,8 +12,11 @@ class Split(Frozen):
         by_position: whether the first of these runs began with an earlier version of the site.
         columns: the columns from which the keys of a table follow. They stay the same if the table gets further ones.
         first_keys: with ``by_position``, the key at each position when this version first read the data.
+        trained, held_out: the keys of the encoded examples that these runs have had on each side, in hexadecimal.
     """
 
     by_position: bool = False
     columns: tuple[str, ...] = ()
     first_keys: tuple[int, ...] = ()
+    trained: str = ""
+    held_out: str = ""

@@ -27,6 +27,7 @@ from fedbus.data.checks.check import check_examples
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.preparing.options import HELD_OUT_SHARE, SourceOptions
+from fedbus.data.sites.known_sides import on_known_sides
 from fedbus.data.sites.merging import merge
 from fedbus.data.sites.source import SiteSource, open_source
 from fedbus.data.sites.split import Rows, halves_by_content
@@ -111,9 +112,13 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         encoder = Encoder(setup, run, source, note)
         parts = [encoder.examples(part) for part in division.parts()]
         findings = _findings(parts, source, setup, run, note)
-        examples = guarded(parts, setup, run, note)
+        split = division.split
+        if len(parts) == 2 and _divides_examples(source):
+            parts, split = on_known_sides(parts[0], parts[1], split)
+        # All held-out examples of a small site may have moved back.
+        examples = guarded([part for part in parts if len(part)], setup, run, note)
         fingerprint = division.fingerprint()
-    keep_split(run, division.split)
+    keep_split(run, split)
     for finding in findings:
         log.warning("%s", finding)
     if not examples.has_full_class:
@@ -135,6 +140,11 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     else:
         halves = halves_by_content(keys, setup.min_count)
     return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class)
+
+
+def _divides_examples(source: SiteSource) -> bool:
+    """Return whether the site chooses the side of each example. Running text is divided before it has examples."""
+    return source.held_out is None and not isinstance(source.data, Mapping)
 
 
 def _findings(

@@ -175,6 +175,21 @@ def test_a_run_keeps_its_split_if_the_site_adds_or_hides_another_column() -> Non
     assert sides(site("lyon", rows.assign(floor=rows.bed % 2), without=("bed",)), run) == before
 
 
+NOTES = [f"Mrs Meier came back on day {day}, and felt better than before" for day in range(200)]
+
+
+@pytest.mark.parametrize(
+    "edited",
+    [ROWS, ROWS.assign(notes=[note.replace("Meier", "X") for note in NOTES]), ROWS.assign(remarks=NOTES)],
+    ids=["dropped", "anonymised", "renamed"],
+)
+def test_a_continued_run_keeps_its_sides_if_a_column_that_the_model_lacks_changes(edited: pd.DataFrame) -> None:
+    agree(lyon := site("lyon", ROWS.assign(notes=NOTES)))
+    before = sides(lyon, opened("first"))
+    scored("first", UNTRAINED, "1" * 64)
+    assert sides(site("lyon", edited), opened("second", "1" * 64)) == before
+
+
 def doubts(setup: SiteSetup, run: SiteRun) -> tuple[str, ...]:
     read_site_examples(setup, run)
     return doubts_of(setup, run)

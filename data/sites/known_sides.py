@@ -1,0 +1,60 @@
+"""Keep each example on the side that it had before, for as long as the model gets the same values from it.
+
+The key of a row follows from all its columns, because the site chooses its side before it knows a run's schema. So a
+row gets another key if a remark is edited, or a column is dropped or renamed. A run must not score a model on such a
+row after training on it. The site therefore also records the keys of the encoded examples on each side.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.examples import Examples
+from fedbus.data.sites.content_keys import Keys, value_keys
+from fedbus.data.sites.split_rule import Split
+
+_STORED_KEY = np.dtype("<u8")
+
+
+def on_known_sides(training: Examples, held_out: Examples, split: Split) -> tuple[list[Examples], Split]:
+    """Move each example back to the side that the split has recorded. Return both parts, and the split with them.
+
+    Different rows can have the same encoded values. Values that were on both sides tell nothing, and do not move.
+    """
+    training_keys = value_keys(training.values)
+    held_out_keys = value_keys(held_out.values)
+    were_trained = _parsed(split.trained)
+    were_held_out = _parsed(split.held_out)
+    to_held_out = np.isin(training_keys, np.setdiff1d(were_held_out, were_trained))
+    to_training = np.isin(held_out_keys, np.setdiff1d(were_trained, were_held_out))
+
+    parts = [
+        _exchanged(training, to_held_out, held_out, to_training),
+        _exchanged(held_out, to_training, training, to_held_out),
+    ]
+    recorded = {
+        "trained": _stored(were_trained, training_keys[~to_held_out], held_out_keys[to_training]),
+        "held_out": _stored(were_held_out, held_out_keys[~to_training], training_keys[to_held_out]),
+    }
+    return parts, split.model_copy(update=recorded)
+
+
+def _exchanged(part: Examples, leaving: NDArray[np.bool], other: Examples, arriving: NDArray[np.bool]) -> Examples:
+    """Return a part without its examples that leave, and with those that arrive from the other part."""
+    if not leaving.any() and not arriving.any():
+        return part
+    staying = part.at(np.flatnonzero(~leaving).tolist())
+    arrived = other.at(np.flatnonzero(arriving).tolist())
+    values = np.concatenate([staying.values, arrived.values])
+    return replace(staying, values=values, entries=[*staying.entries, *arrived.entries])
+
+
+def _parsed(text: str) -> Keys:
+    return np.frombuffer(bytes.fromhex(text), _STORED_KEY).astype(np.uint64)
+
+
+def _stored(*keys: Keys) -> str:
+    return np.unique(np.concatenate(keys)).astype(_STORED_KEY).tobytes().hex()
