@@ -33,9 +33,37 @@ def counted(result: Any) -> tuple[list[Any], list[int]]:
     if len(result) == 3:
         return [training, held_out], _stated(result[2])
     try:
+        _check_parts(training, held_out)
         return [training, held_out], [_count(training, held_out), _count(held_out, training)]
     except _Ambiguous as error:
         raise WrongResult(f"load returned {error}, so the number of examples is unclear", _STATE_THEM) from None
+
+
+def _check_parts(training: Any, held_out: Any) -> None:
+    """Refuse inputs and labels in place of the two parts, and a plain list of batches."""
+    inputs = _shape(training)
+    if len(inputs) > 1 and _shape(held_out) == inputs[:1]:
+        raise _Ambiguous("rows and one value for each, which look like inputs and labels, and not like two parts")
+    if isinstance(training, (tuple, list)) and len(training) > MAX_COLUMNS and _look_like_batches(training):
+        raise _Ambiguous(f"a list of {len(training):,} arrays, which can be batches or examples")
+
+
+def _look_like_batches(items: Any) -> bool:
+    """Return whether arrays are equally long but for a shorter last one, or are all one oblong table.
+
+    Square arrays of one size are taken for images, and arrays of many lengths for sequences.
+    """
+    *shapes, last = map(_shape, items)
+    usual = shapes[0]
+    if len(usual) < 2 or any(shape != usual for shape in shapes):
+        return False
+    if last != usual:
+        return last[1:] == usual[1:]
+    return len(usual) == 2 and usual[0] != usual[1]
+
+
+def _shape(value: Any) -> tuple[int, ...]:
+    return tuple(getattr(value, "shape", ()))
 
 
 def _stated(counts: Any) -> list[int]:
@@ -136,7 +164,7 @@ def _count_of_items(items: Any) -> int:
     """Return the length of a list of examples, unless its items look like batches: rows with a label for each."""
     first = items[0]
     if isinstance(first, (tuple, list)) and len(first) == 2:
-        inputs, labels = (tuple(getattr(value, "shape", ())) for value in first)
+        inputs, labels = map(_shape, first)
         if len(inputs) > 1 and labels == inputs[:1]:
             raise _Ambiguous(f"a list of {len(items):,} pairs, which can be batches or examples")
     return len(items)

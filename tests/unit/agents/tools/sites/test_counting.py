@@ -24,11 +24,13 @@ FORMS = {
     "a tuple of rows": lambda x, y: tuple(x),
     "pairs": lambda x, y: list(zip(x, y, strict=True)),
     "records": lambda x, y: [{"x": row, "y": 1} for row in x],
+    "images": lambda x, y: [np.zeros((4, 4))] * len(x),
     "texts": lambda x, y: (["a text"] * len(x), y),
 }
 AMBIGUOUS = {
     "columns of the lengths": lambda x, y: (x, y, ["no", "yes"]),
     "batches or examples": lambda x, y: [(x[:5], y[:5])] * len(x),
+    "40 arrays": lambda x, y: [x[start : start + 25] for start in range(0, len(x), 25)],
     "different keys": lambda x, y: {f"{len(x)}-{index}": row for index, row in enumerate(x)},
     "columns or examples": lambda x, y: [y] * 12,
     "a str in place": lambda x, y: "rows.csv",
@@ -51,6 +53,11 @@ def test_an_ambiguous_form_is_refused_unless_the_code_states_its_counts(reason):
     with pytest.raises(WrongResult, match=f"{reason}.*state both numbers"):
         counted(result)
     assert counted((*result, (1000, np.int64(10))))[1] == [1000, 10]
+
+
+def test_inputs_and_labels_are_not_taken_for_the_two_parts():
+    with pytest.raises(WrongResult, match="look like inputs and labels"):
+        counted((np.zeros((400, 3)), np.zeros(400)))
 
 
 @pytest.mark.parametrize("counts", [7, (7,), (7, -1), (7, 0.5)])
