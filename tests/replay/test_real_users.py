@@ -144,7 +144,7 @@ def test_an_absent_site_is_named_and_its_round_does_not_compete() -> None:
 def test_a_problem_stays_text() -> None:
     case = at_sites()
     case.add(UserJoined(run=RUN, user="bern", attempt=2, problem="missing_column", column="[red]\x1b[2J"))
-    assert r"bern does not take part: its table lacks a column ('[red]\x1b[2J')" in drawn(case.view)
+    assert r"bern does not take part: it lacks or withholds a column ('[red]\x1b[2J')" in drawn(case.view)
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,7 @@ class PooledHistograms:
     """The histograms of several users. It computes with integers, so every machine gets the same bits."""
 
     def __init__(self) -> None:
-        # For each class, the places at which the density of its own and of the other examples changes.
+        # Each class has two counters, for its examples and for the others. They map a place to a change of density.
         self._changes: dict[int, tuple[Counter[int], Counter[int]]] = {}
 
     def __bool__(self) -> bool:
@@ -102,7 +102,7 @@ class PooledHistograms:
             own_density += own_changes[start]
             other_density += other_changes[start]
             own, others = own_density * (end - start), other_density * (end - start)
-            # Of the pairs within one stretch, half are in the right order.
+            # Half of the pairs within one stretch are in the right order.
             twice_ordered += own * (2 * others_below + others)
             own_below += own
             others_below += others

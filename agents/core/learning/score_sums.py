@@ -9,7 +9,6 @@ import math
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
-from itertools import chain
 from typing import Any
 
 import numpy as np
@@ -63,9 +62,12 @@ def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
 
 def fits_classes(sums: UserSums, classes: int) -> bool:
     """Return whether the sums name no other classes than so many."""
-    in_matrices = (label for part in sums.parts for cell in part.cells for label in cell[:2])
-    in_histograms = (entry[0] for part in sums.parts for entry in (*part.bins, *part.parts_of_bins))
-    return all(label < classes for label in chain(in_matrices, in_histograms))
+    for part in sums.parts:
+        in_matrix = [max(true, predicted) for true, predicted, _ in part.cells]
+        in_histograms = [label for label, *_ in (*part.bins, *part.parts_of_bins)]
+        if max(in_matrix + in_histograms, default=-1) >= classes:
+            return False
+    return True
 
 
 class _Total:

@@ -110,7 +110,7 @@ class StopRule:
         if target is None:
             return ""
         if self._reached_target:
-            return f"{self._name} has reached the target of {target:g} only at some sites{self._absences}"
+            return f"the target of {target:g} does not count as reached, because a site is away{self._absences}"
         return f"{self._name} has not reached the target of {target:g} {self._examples}"
 
     @property

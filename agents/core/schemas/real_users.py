@@ -53,7 +53,7 @@ Problem = Literal[
     "no_evaluate",
 ]
 PROBLEMS: dict[Problem, str] = {
-    "missing_column": "its table lacks a column",
+    "missing_column": "it lacks or withholds a column",
     "unreadable_column": "a column of its table has another type",
     "other_unit": "a column of its table has another unit",
     "unknown_class": "it has a class that the run lacks",

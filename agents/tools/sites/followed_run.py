@@ -305,5 +305,6 @@ class FollowedRun:
 
 def _in_words(score: Score) -> str:
     known = [score.metric.named(score.value)] if score.value is not None else []
-    others = ({} if score.loss is None else {"loss": score.loss}) | score.metrics
-    return ", ".join([*known, *(f"{name} {value:.4g}" for name, value in others.items())])
+    others = {"loss": score.loss, "AUC": score.auc, **score.metrics}
+    known += [f"{name} {value:.4g}" for name, value in others.items() if value is not None]
+    return ", ".join(known)

@@ -18,6 +18,8 @@ SHOWN_DIGEST = 12
 """Characters of a digest, as in all other messages."""
 _DESCRIBED_ELSEWHERE = frozenset({"code_digest", "images_per_user", "kind", "labelling", "users"})
 """Settings that the line about the model covers, or that have no effect at sites."""
+_UNUSED_OR_LONG = ("training.augmentation.", "quorum.grace_s", "quorum.extensions")
+"""The tables of angles and scales for augmented photos, and deadlines that sites do not have."""
 
 
 def describe_study(run: SiteRun) -> list[str]:
@@ -64,11 +66,11 @@ def _model_line(run: SiteRun) -> str:
 
 
 def _settings_line(config: RunConfig) -> str:
-    """Return the settings with the names of run files, without those that are switched off."""
-    content = config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE))
-    settings = dict(flat(file_names(content)))
+    """Return the settings with the names of run files. The coordinator's values for own code come first."""
+    settings = dict(flat(file_names(config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE)))))
     if not config.code_digest:
         # The task type decides the batch size if the settings leave it open.
         settings["training.batch_size"] = config.steps.batch_size
-    shown = {name: value for name, value in settings.items() if value is not None}
-    return "settings: " + ", ".join(f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in shown.items())
+    names = [name for name, value in settings.items() if value is not None and not name.startswith(_UNUSED_OR_LONG)]
+    names.sort(key=lambda name: not name.startswith("params."))
+    return "settings: " + ", ".join(f"{name}={json.dumps(settings[name], ensure_ascii=False)}" for name in names)

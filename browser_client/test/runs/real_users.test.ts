@@ -57,7 +57,7 @@ test('the latest answer of a site counts', () => {
     add('user.joined', { user: 'bern', ...answer });
     return problemOf(bern.joined);
   });
-  expect(texts).toEqual(['its table lacks a column (“age”)', 'of_a_later_version', '']);
+  expect(texts).toEqual(['it lacks or withholds a column (“age”)', 'of_a_later_version', '']);
 });
 
 test('only rounds with the sites of the newest one compete', () => {

@@ -32,7 +32,7 @@ export const BLANK_METRICS = 'A masked update has no predictions, losses, counts
 export const LARGEST_LOSS = 10_000;
 /** Why a real user does not train, or sends no scores. */
 export const PROBLEMS = {
-  missing_column: 'its table lacks a column',
+  missing_column: 'it lacks or withholds a column',
   unreadable_column: 'a column of its table has another type',
   other_unit: 'a column of its table has another unit',
   unknown_class: 'it has a class that the run lacks',

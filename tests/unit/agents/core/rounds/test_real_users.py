@@ -75,7 +75,7 @@ def rule_after(*rounds):
 def test_a_target_is_not_reached_while_a_site_that_has_scored_is_away():
     rule = rule_after((0.5, SITES), (0.86, SITES[1:]))
     assert rule.reason == ""
-    assert rule.missed_target == "accuracy has reached the target of 0.8 only at some sites; the score leaves out bern"
+    assert rule.missed_target.endswith("does not count as reached, because a site is away; the score leaves out bern")
     assert rule_after((0.5, SITES), (0.86, SITES[1:]), (0.81, SITES)).reason.startswith("round 2 has reached")
 
 
