@@ -650,6 +650,11 @@ class RunConfig(Frozen):
         return self.max_update_norm if self.over_norm == "clip" else None
 
     @property
+    def has_equal_weights(self) -> bool:
+        """Whether every update has the same weight. Masks hide the numbers of examples."""
+        return self.equal_weights or self.protection is not None
+
+    @property
     def encoding(self) -> str:
         """Encoding of the updates that clients upload."""
         return self.training.encoding if self.protection is None else MASKED

@@ -132,7 +132,7 @@ def _param_notices(config: RunConfig, source: Source, plan: ServerPlan, text: st
 
 
 def _client_notices(config: RunConfig, text: str) -> Iterator[str]:
-    if config.equal_weights or config.protection:
+    if config.has_equal_weights:
         yield "The run gives all updates the same weight, and Flower weighs them by num-examples."
     if re.search(r"\b(context|ctx)\.state\b", text):
         yield "context.state keeps what train changes. Unlike Flower, fedbus drops what evaluate changes."

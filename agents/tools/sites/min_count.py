@@ -9,9 +9,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
+from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.data.class_names import as_classes
 from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
@@ -65,7 +65,7 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
         # The model's flags for gaps follow the run's schema, which may differ from that of prepared data.
         schema = run.dataset.table or schema
     quantity = schema.label if schema and isinstance(schema.label, QuantityLabel) else None
-    if isinstance(run.manifest, ArtifactManifest) and run.started.config.kind != REGRESSION:
+    if isinstance(run.manifest, ArtifactManifest) and not traits_of(run.started.config.kind).quantity:
         quantity = None
 
     # Own code may need each class, and the labels of windows are the text itself.

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import io
 import os
-import select
 import signal
 import struct
 import subprocess
@@ -30,6 +30,7 @@ from fedbus.data.formats.table_files import read_table
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source
 from fedbus.data.tables.table import check_shape
+from tests.conftest import wait_for
 
 DEEP_KEY = b"\x80\x02})" + b"\x85" * 10**6 + b"K\x01s."
 """A pickle whose key is a tuple in a million tuples. Its hash overflows the stack."""
@@ -139,7 +140,13 @@ arrays.read_arrays(pathlib.Path("a.pkl"))
         assert script.stdout is not None
         assert script.stdout.readline() == b"started\n"
         (reader,) = psutil.Process(script.pid).children()
-        ended = os.pidfd_open(reader.pid)
         script.send_signal(number)
-    with open(ended, "rb") as descriptor:
-        assert select.select([descriptor], [], [], 30)[0]
+
+    def has_ended() -> bool:
+        # A container may have no process that collects orphans.
+        try:
+            return reader.status() == psutil.STATUS_ZOMBIE
+        except psutil.NoSuchProcess:
+            return True
+
+    asyncio.run(wait_for(has_ended))
