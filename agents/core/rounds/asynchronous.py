@@ -35,7 +35,7 @@ def round_state(started: RunStarted, number: int) -> RoundState:
     config = started.config
     # Not part of ``Protection``: views and helpers follow rounds too, and should not load the strategies for that.
     answers = None if config.protection is None else HelperAnswers(config.protection)
-    equal_weights = config.equal_weights or answers is not None
+    equal_weights = config.has_equal_weights
     if config.visitors is not None:
         period_s = config.visitors.period_s or 0.0
         return VisitorRound(
