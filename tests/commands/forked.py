@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import os
 import socket
+import signal
 import subprocess
 import sys
 import tempfile
@@ -45,6 +46,9 @@ class ForkedProcess:
     def send_signal(self, number: int) -> None:
         if self.returncode is None:
             os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
 
     async def wait(self) -> int:
         return await asyncio.wrap_future(self.exit)

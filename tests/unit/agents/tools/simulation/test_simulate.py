@@ -80,7 +80,12 @@ def test_a_worker_evaluates_beside_rounds_that_stay_in_this_process(monkeypatch:
     config, here = small(users=1, rounds=4, training=ON_ALL), []
     alone = simulated(config)
     scores = EngineLearner.scores
-    monkeypatch.setattr(EngineLearner, "scores", lambda learner, model: here.append(model) or scores(learner, model))
+
+    def noted(learner, model, end):
+        here.append(model)
+        return scores(learner, model, end)
+
+    monkeypatch.setattr(EngineLearner, "scores", noted)
     monkeypatch.setattr("fedbus.agents.tools.simulation.workers.FORK_S", 0.0)
     beside = simulated(config, workers=2)
     assert events_of(beside, ModelEvaluated) == events_of(alone, ModelEvaluated)
