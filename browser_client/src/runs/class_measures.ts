@@ -47,23 +47,20 @@ export function meansOf(classes: readonly Measures[]): Measures {
 /** A model that always answers with the most frequent class. */
 export interface Guess {
   readonly name: string;
-  /** Its value of each criterion that has one for all such models. */
-  readonly values: ReadonlyMap<string, number>;
+  readonly classes: readonly MeasuredClass[];
+  /** Its accuracy, and the mean of each measure over the classes. */
+  readonly values: ReadonlyMap<string, number | null>;
 }
 
 /** Return the guess for these classes, or null if fewer than two have examples. */
-export function guessOf(classes: readonly MeasuredClass[]): Guess | null {
-  if (classes.length < 2) return null;
-  const largest = classes.reduce((most, each) => (each.examples > most.examples ? each : most));
-  const share = largest.examples / sum(classes.map(({ examples }) => examples));
-  const values = {
-    accuracy: share,
-    auc: 0.5,
-    recall: 1 / classes.length,
-    precision: share / classes.length,
-    f1: (2 * share) / (1 + share) / classes.length,
-  };
-  return { name: largest.name, values: new Map(Object.entries(values)) };
+export function guessOf(measured: readonly MeasuredClass[]): Guess | null {
+  if (measured.length < 2) return null;
+  const largest = measured.reduce((most, each) => (each.examples > most.examples ? each : most));
+  const share = largest.examples / sum(measured.map(({ examples }) => examples));
+  const always = { precision: share, recall: 1, f1: (2 * share) / (1 + share), auc: 0.5 };
+  const never = { precision: 0, recall: 0, f1: 0, auc: 0.5 };
+  const classes = measured.map((each) => ({ ...each, ...(each === largest ? always : never) }));
+  return { name: largest.name, classes, values: new Map(Object.entries({ accuracy: share, ...meansOf(classes) })) };
 }
 
 /** Return the rare classes, the rarest first. */

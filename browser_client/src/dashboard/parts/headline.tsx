@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
 import {
+  type Guess,
   guessOf,
   leadingClasses,
   meansOf,
@@ -64,8 +65,9 @@ export function Headline({ view, details }: { view: RunView; details: ClassResul
       <Change metric={measure} label={label} value={valueOf(latest, criterion)} before={hasChange ? before : null} />
     );
   };
-  const isBaseUseful = (valueOf(base, 'accuracy') ?? 0) >= (guess?.values.get('accuracy') ?? 0);
-  const ofClasses = details !== null && has.classes ? classFigures(view, details, hasChange && isBaseUseful) : [];
+  const isBaseBelowGuess = (valueOf(base, 'accuracy') ?? 0) < (guess?.values.get('accuracy') ?? 0);
+  const rival = isBaseBelowGuess ? guess : null;
+  const ofClasses = details !== null && has.classes ? classFigures(view, details, hasChange, rival) : [];
   const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== best_by);
   const isOrdinary = ofClasses.length === 0 && best_by === main && !view.has_stop_rule;
   const isBestEarlier =
@@ -121,10 +123,11 @@ const MAX_NAMED_CLASSES = 3;
 
 /**
  * Return the recall of each leading class on all held-out examples, or one mean for many rare classes. A single class
- * also gets its precision.
+ * also gets its precision. Changes count from the base model, or from `rival` if there is one.
  */
-function classFigures(view: RunView, details: ClassResults, hasChange: boolean): JSX.Element[] {
-  const [before, classes] = [measuredClasses(details, 'base'), measuredClasses(details, 'updated')];
+function classFigures(view: RunView, details: ClassResults, hasChange: boolean, rival: Guess | null): JSX.Element[] {
+  const before = rival?.classes ?? measuredClasses(details, 'base');
+  const classes = measuredClasses(details, 'updated');
   const things = `held-out ${thingsOf(view.kind)}`;
   const figure = (name: string, measure: ClassMeasure, of: readonly MeasuredClass[]): JSX.Element => {
     const indices = new Set(of.map(({ index }) => index));
