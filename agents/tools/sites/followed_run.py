@@ -240,6 +240,8 @@ class FollowedRun:
         await self._wait_until(lambda: self._is_stopped, check)
         if self._is_outdated:
             raise RunRewoundError
+        # A restore can reopen a run that the site has left, and its task can arrive before the list of runs does.
+        await self.feed.check_history()
         if self.problem is None:
             raise TaskGivenUpError("the run is over")
         raise ProtectionRefusedError(PROBLEMS[self.problem.problem])
