@@ -77,9 +77,7 @@ async def test_a_run_behind_the_balancer_completes_although_one_of_two_gateways_
         running[name] = await shell.start_module(
             f"fedbus.agents.{role}", **login(role), **(own if role == "gateway" else {})
         )
-    page = await start_balancer(shell, ports)
 
-    told = {"FEDBUS_GATEWAY_URL": page, "FEDBUS_GATEWAY_JOIN_TOKEN": TOKEN}
     async with httpx.AsyncClient(headers={"Authorization": f"Bearer {TOKEN}"}, timeout=10) as http:
 
         async def says(url: str, text: str) -> bool:
@@ -90,7 +88,10 @@ async def test_a_run_behind_the_balancer_completes_although_one_of_two_gateways_
 
         for port in ports.values():
             await wait_for(partial(says, f"http://127.0.0.1:{port}/readyz", ""), within_s=60)
+        # A balancer that starts earlier can still regard one gateway as down, and send both clients to the other.
+        page = await start_balancer(shell, ports)
         await wait_for(partial(says, f"{page}/readyz", ""))
+        told = {"FEDBUS_GATEWAY_URL": page, "FEDBUS_GATEWAY_JOIN_TOKEN": TOKEN}
         clients = [await shell.start("client", "--native", "1", **told) for _ in range(2)]
         for port in ports.values():
             await wait_for(partial(says, f"http://127.0.0.1:{port}/metrics", "fedbus_gateway_clients 1.0"))
