@@ -8,8 +8,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import socket
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
