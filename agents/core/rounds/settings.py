@@ -221,7 +221,7 @@ def rejects_outliers(config: RunConfig) -> bool:
     """Return whether a round leaves out updates that are absurdly larger than its others.
 
     This guards against a broken client among many similar ones. The honest updates of a few sites can differ by any
-    factor, and so can those of own code, whose parameters have no known scale.
+    factor. The same holds for own code, because its parameters have no known scale.
     """
     if config.sites or config.code_digest:
         return False

@@ -165,7 +165,7 @@ class ModelFigures(Frozen):
         return getattr(self, "metrics", {})
 
     def _named_means(self) -> dict[str, float]:
-        """Return the means of a subclass with ``metrics`` that are no declared measure, sorted by name."""
+        """Return the named means of a subclass with ``metrics``, sorted by name and without the loss."""
         return {name: value for name, value in sorted(self._stored_means().items()) if name != LOSS.key}
 
     def measures(self) -> dict[Measure, float]:

@@ -71,6 +71,7 @@ def _settings_line(config: RunConfig) -> str:
     if not config.code_digest:
         # The task type decides the batch size if the settings leave it open.
         settings["training.batch_size"] = config.steps.batch_size
-    names = [name for name, value in settings.items() if value is not None and not name.startswith(_UNUSED_OR_LONG)]
+    with_values = [name for name, value in settings.items() if value is not None]
+    names = [name for name in with_values if not name.startswith(_UNUSED_OR_LONG)]
     names.sort(key=lambda name: not name.startswith("params."))
     return "settings: " + ", ".join(f"{name}={json.dumps(settings[name], ensure_ascii=False)}" for name in names)

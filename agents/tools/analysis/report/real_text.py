@@ -28,7 +28,11 @@ def pooled_table(report: RunReport) -> TextTable:
     known = dict.fromkeys(each for row in models for each in row.measures())
     wanted = (each for each in known if not each.is_per_class or not report.base or report.base.recall is None)
     by_name = {each.name: each for each in (report.metric, LOSS, *wanted)}
-    shown = [each for each in by_name.values() if any(each.of(row) is not None for row in models)][:MAX_MEASURES]
+
+    def has_values(measure: Measure) -> bool:
+        return any(measure.of(row) is not None for row in models)
+
+    shown = list(filter(has_values, by_name.values()))[:MAX_MEASURES]
     values = {criterion.metric(): criterion.value} if criterion.class_name else {}
     best = report.best.round if report.best and report.compared else None
     has_noise = report.privacy is not None and report.privacy.epsilon is not None
