@@ -174,8 +174,8 @@ $(VENV)/installed-dev: $(VENV)/installed
 	@touch $@
 
 # Python compiles modules at their first import. Each worker of pytest would do that at the same time.
-$(VENV)/compiled: $(VENV)/installed-dev tests/collect_rarely.pth
-	@cp tests/collect_rarely.pth $(VENV)/lib/python3*/site-packages/
+$(VENV)/compiled: $(VENV)/installed-dev tests/faster_starts.pth
+	@cp tests/faster_starts.pth $(VENV)/lib/python3*/site-packages/
 	@$(PY) -m pytest --collect-only -qq >$@.txt || { cat $@.txt; exit 1; }
 	@touch $@
 

@@ -50,5 +50,6 @@ export default defineConfig(({ mode }) => ({
     copyPublicDir: !ONE_FILE.includes(mode),
     rolldownOptions: { input: PAGES[mode] ?? 'index.html', checks: { bundlerTimings: false } },
   },
-  test: { include: ['test/**/*.test.ts'], environment: 'node' },
+  // A process for each file would take three times as long.
+  test: { include: ['test/**/*.test.ts'], environment: 'node', isolate: false },
 }));

@@ -25,6 +25,7 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import RecordingContent, load_recording
+from tests import shared_sessions, warm_python
 from tests.division import mark_quick_tests, may_contain_quick_tests
 from tests.matrix import mark_further_cases
 
@@ -89,6 +90,9 @@ def examples(few: int) -> int:
 for _name in ("COLUMNS", "LINES"):
     os.environ.pop(_name, None)
 
+shared_sessions.share()
+warm_python.prepare()
+
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Keep ``pytest -m quick`` from importing files without quick tests. None leaves the decision to pytest."""
@@ -151,6 +155,20 @@ def _restore_log_level() -> Iterator[None]:
     level = logging.root.level
     yield
     logging.root.setLevel(level)
+
+
+@pytest.fixture
+def programs_with_fedbus(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the test's Python programs begin with fedbus imported. ``tests.warm_python`` says when that is wrong."""
+    for name, value in warm_python.variables(warm_python.WITH_FEDBUS).items():
+        monkeypatch.setenv(name, value)
+
+
+@pytest.fixture
+def programs_with_torch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let them also begin with torch and transformers imported."""
+    for name, value in warm_python.variables(warm_python.WITH_TORCH).items():
+        monkeypatch.setenv(name, value)
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")

@@ -58,8 +58,16 @@ FLAGS = [
     "--no-first-run",
     "--disable-quic",
     # By default, each tab optimizes so much of onnxruntime that compiling takes as long as a short test's training.
-    "--js-flags=--wasm-tiering-budget=500000000",
+    "--js-flags=--wasm-tiering-budget=500000000 --wasm-lazy-validation",
 ]
+WITHOUT_GPU = [
+    "--disable-gpu",
+    # Each file and each frame would pass through two further processes.
+    "--enable-features=NetworkServiceInProcess2",
+    "--in-process-gpu",
+]
+LIGHT_CHROMIUM = "chromium-headless-shell"
+"""Debian's Chromium without its user interface, which opens a context in half the time. Tests do not need it."""
 GPU_FLAGS = [
     "--enable-unsafe-webgpu",
     "--use-webgpu-adapter=swiftshader",
@@ -125,8 +133,8 @@ def report(viewer: Path) -> Path:
 
 
 @contextlib.asynccontextmanager
-async def launched(*flags: str) -> AsyncIterator[Browser]:
-    executable = shutil.which("chromium")
+async def launched(*flags: str, program: str = "chromium") -> AsyncIterator[Browser]:
+    executable = shutil.which(program) or shutil.which("chromium")
     if executable is None:
         pytest.fail("Chromium is missing: install Debian's package chromium")
     async with async_playwright() as playwright:
@@ -138,7 +146,7 @@ async def launched(*flags: str) -> AsyncIterator[Browser]:
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def chromium() -> AsyncIterator[Browser]:
     """Start one headless Chromium for all tests. Each test opens its own browser context."""
-    async with launched("--disable-gpu") as browser:
+    async with launched(*WITHOUT_GPU, program=LIGHT_CHROMIUM) as browser:
         yield browser
 
 

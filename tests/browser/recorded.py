@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,6 +23,9 @@ from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
+
+if TYPE_CHECKING:
+    from fedbus.artifacts.sources.image_classifier import ImageModel
 
 ROOT = Path(__file__).parents[2]
 ARTIFACTS = ROOT / "artifacts" / "default"
@@ -108,6 +111,16 @@ def recorded_examples(
         seed=2_718_281_828,
     )
     return RecordedTask(task, spec, examples, np.frombuffer(base, "<f4"), objects)
+
+
+def shallow_base(layers: int) -> ImageModel:
+    """Return the shipped ViT with only its first layers. Each layer adds seconds to a build."""
+    from fedbus.artifacts.sources.image_classifier import load_base
+
+    base = load_base(str(ARTIFACTS / "base"))
+    del base.model.vit.layers[layers:]
+    base.model.config.num_hidden_layers = layers
+    return base
 
 
 def _put(objects: dict[str, bytes], data: bytes) -> Ref:

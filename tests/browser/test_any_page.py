@@ -62,6 +62,7 @@ async def school(tmp_path_factory: pytest.TempPathFactory, client_page: Path) ->
 
 
 @pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])
+@pytest.mark.in_ci("False")
 async def test_a_visitor_takes_part_in_a_run(school: School, chromium: Browser, isolated: bool) -> None:
     run = f"join-{isolated}"
     async with school.site.visit(chromium, "join.html", token=await school.start(run), isolated=isolated) as visitor:
@@ -79,6 +80,7 @@ async def test_a_visitor_takes_part_in_a_run(school: School, chromium: Browser, 
 
 
 @pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])
+@pytest.mark.in_ci("True")
 async def test_a_visitor_teaches_a_model(school: School, chromium: Browser, isolated: bool) -> None:
     async with school.site.visit(chromium, "learn.html", isolated=isolated) as visitor:
         await teach_cats_and_dogs(visitor.page)
@@ -138,6 +140,7 @@ STRICT = {
 @pytest.mark.parametrize(
     "case", [pytest.param(case, marks=[] if case in ("wasm", "blob") else pytest.mark.large) for case in STRICT]
 )
+@pytest.mark.in_ci("wasm", "socket", "blob")
 async def test_a_too_strict_policy_is_named(school: School, chromium: Browser, case: str) -> None:
     package, policy, blocked = STRICT[case]
     for result, expected in zip(await use_both(school, chromium, case, package, policy), blocked, strict=True):
@@ -153,6 +156,7 @@ async def test_a_too_strict_policy_is_named(school: School, chromium: Browser, c
         pytest.param("client-run.js", marks=pytest.mark.large),
     ],
 )
+@pytest.mark.in_ci("client-worker.js", "ort-wasm-simd-threaded.wasm")
 async def test_a_missing_file_is_named(
     school: School, chromium: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
@@ -170,6 +174,7 @@ async def test_a_missing_file_is_named(
 @pytest.mark.parametrize(
     "policy", [FROM_GATEWAY, FROM_GATEWAY.replace(" 'wasm-unsafe-eval'", "")], ids=["ok", "strict"]
 )
+@pytest.mark.in_ci("ok")
 async def test_firefox_trains_with_threads_or_names_the_policy(school: School, policy: str, tmp_path: Path) -> None:
     site, printing = school.site, f"dump(`{RESULT}${{JSON.stringify(await useBoth())}}\\n`);"
     site.texts["both.js"] = BOTH_PARTS.replace("PACKAGE", site.gateway) + printing

@@ -100,6 +100,7 @@ async def check_accessibility(page: Page) -> None:
 
 
 @pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])
+@pytest.mark.in_ci("True")
 async def test_the_example_takes_part_and_learns(school: School, browser: Browser, isolated: bool) -> None:
     run, gateway = f"example-{isolated}", school.site.gateway
     policy = (

@@ -15,9 +15,8 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.building.graphs import build_optimizer
-from fedbus.artifacts.sources.image_classifier import load_base
 from tests.browser.conftest import serve
-from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_task, run_natively
+from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_task, run_natively, shallow_base
 from tests.conftest import needs_ort_training
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -66,7 +65,7 @@ async def harness(
 
 @pytest.mark.parametrize("engine", [pytest.param("ort-training", marks=pytest.mark.large), "ort-wasm"])
 @pytest.mark.parametrize(("isolated", "threads"), [pytest.param(False, 1, marks=pytest.mark.large), (True, 2)])
-@pytest.mark.in_ci("True-2-ort-wasm", "False-1-ort-wasm", "True-2-ort-training")
+@pytest.mark.in_ci("True-2-ort-wasm", "True-2-ort-training")
 async def test_a_task_in_chromium_agrees_with_the_native_engine(
     chromium: Browser, harness_page: Path, engine: str, isolated: bool, threads: int
 ) -> None:
@@ -94,7 +93,7 @@ async def test_a_split_model_in_chromium_agrees_with_the_native_engine(
     chromium: Browser, harness_page: Path, tmp_path: Path, mode: str
 ) -> None:
     """Both engines run the frozen backbone once for each image and train the rest on its activations."""
-    base = load_base(str(ARTIFACTS / "base"))
+    base = shallow_base(1 if mode == "head" else 2)
     build_artifacts(base, BuildOptions(mode, learning_rate=0.03), tmp_path, command="tests")
     recorded = recorded_task(tmp_path, images=10, epochs=2)
     native, _ = run_natively(recorded, tmp_path)

@@ -22,7 +22,7 @@ from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ReducedAs, load_manife
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Text, Vectors
 from fedbus.artifacts.sources.image_classifier import load_base
-from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_examples, recorded_task, run_natively
+from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_examples, recorded_task, run_natively, shallow_base
 from tests.browser.test_engine_agreement import delta_of, harness
 from tests.browser.torch_engine import TorchEngine
 from tests.unit.artifacts.optimizers import DecoupledSgd
@@ -147,7 +147,7 @@ async def test_a_reduced_backbone_gives_the_same_update_on_every_engine(
     chromium_with_gpu: Browser, harness_page: Path, tmp_path: Path, stored: ReducedAs, engine: str
 ) -> None:
     options = BuildOptions("head", engines=(STEP,), backbone_dtype=stored)
-    build_artifacts(load_base(str(ARTIFACTS / "base")), options, tmp_path, command="tests")
+    build_artifacts(shallow_base(1), options, tmp_path, command="tests")
     recorded = recorded_task(tmp_path, images=8)
     native, _ = run_natively(recorded, tmp_path, "onnxruntime")
     assert np.linalg.norm(native.delta) > 0

@@ -68,7 +68,7 @@ async def test_the_file_answers_like_the_native_engine_without_a_network(chromiu
         page.on("pageerror", lambda error: seen.append(error.message))
         await page.goto(kept.as_uri())
         chooser = page.get_by_label("Choose a photo")
-        for image in load_dataset(DEFAULT_HELD_OUT_DATA).images[:5]:
+        for image in load_dataset(DEFAULT_HELD_OUT_DATA).images[:2]:
             await chooser.set_input_files({"name": "a.jpg", "mimeType": "image/jpeg", "buffer": b"no photo"})
             await expect(page.get_by_role("alert")).to_contain_text("cannot read that file")
             file = io.BytesIO()

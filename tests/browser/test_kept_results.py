@@ -17,9 +17,8 @@ from fedbus.agents.tools.system.chromium import START_PAGE, browser_clients, fin
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.sources.image_classifier import load_base
 from tests.browser.conftest import FLAGS, Site, serve
-from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_examples, recorded_task
+from tests.browser.recorded import RecordedTask, recorded_examples, recorded_task, shallow_base
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 KEEP = "([put, get, quota]) => window.keep(put, get, quota ?? undefined)"
@@ -37,7 +36,7 @@ QUOTA = 40_000
 def task(tmp_path_factory: pytest.TempPathFactory) -> RecordedTask:
     """Return a task for a small model with frozen layers, which its manifest describes as large."""
     folder = tmp_path_factory.mktemp("head")
-    build_artifacts(load_base(str(ARTIFACTS / "base")), BuildOptions("head", engines=(STEP,)), folder, command="tests")
+    build_artifacts(shallow_base(1), BuildOptions("head", engines=(STEP,)), folder, command="tests")
     manifest = json.loads((folder / "manifest.json").read_text(encoding="utf-8"))
     manifest["memory"]["forward_per_image"] = 2**20
     recorded = recorded_task(folder, images=IMAGES)

@@ -24,7 +24,7 @@ from fedbus.agents.tools.lesson import rounds
 from fedbus.agents.tools.lesson.messages import MAX_PHONES, MAX_PHOTO_BYTES
 from fedbus.agents.tools.lesson.service import serve_lessons
 from fedbus.bus.process.tasks import background
-from tests.browser.conftest import launched
+from tests.browser.conftest import LIGHT_CHROMIUM, WITHOUT_GPU, launched
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce, wait_for
 from tests.lesson_model import fedbus_only_for, lesson_model
@@ -72,7 +72,7 @@ def drawn(shape: str, count: int, phone: int) -> list[bytes]:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def browser() -> AsyncIterator[Browser]:
-    async with launched("--disable-gpu", FLAG) as launched_browser:
+    async with launched(*WITHOUT_GPU, FLAG, program=LIGHT_CHROMIUM) as launched_browser:
         yield launched_browser
 
 
@@ -207,8 +207,9 @@ async def is_ready(client: httpx.AsyncClient, phones: int) -> bool:
 
 @pytest.mark.large
 @pytest.mark.timeout(1_500)
-@pytest.mark.parametrize(("things", "phones", "good"), [(2, 30, 0.95), (5, 5, 0.8), (3, 5, 0.8)])
-@pytest.mark.in_ci("3-5-0.8")
+@pytest.mark.parametrize(("things", "phones", "good"), [(2, 30, 0.95), (5, 5, 0.8), (3, 5, 0.8), (3, 3, 0.8)])
+@pytest.mark.in_ci("3-3-0.8")
+@pytest.mark.usefixtures("programs_with_fedbus")
 async def test_a_class_goes_through_all_six_steps(
     browser: Browser, client_page: Path, built_once: BuiltOnce, things: int, phones: int, good: float
 ) -> None:

@@ -154,6 +154,7 @@ async def test_a_missing_run_is_reported_requested_once_and_shown_when_it_starts
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
+@pytest.mark.in_ci("dark")
 async def test_missing_permissions_are_reported_accessibly(system: System, chromium: Browser, scheme: Any) -> None:
     token, record = new_token("watch", note="test")
     await system.bus.tokens.put(record)

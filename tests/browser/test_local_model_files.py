@@ -31,7 +31,9 @@ LOAD = """async source => {
   const progress = [];
   const model = await Model.load(source, { onProgress: bytes => progress.push(bytes) });
   const [[best]] = await model.predict([bar(1)]);
-  model.close();
+  // While one model is open, the workers of later ones share its compiled engine.
+  window.first ??= model;
+  if (model !== first) model.close();
   return { best, progress };
 }"""
 WEIGHTS = "perceptron/trainable.f32"
@@ -205,6 +207,7 @@ async def test_an_export_loads_with_its_weights_and_classes(server: Server, chro
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", ["default", "perceptron", "head", "last-1"])
 @pytest.mark.in_ci("default")
+@pytest.mark.usefixtures("programs_with_fedbus")
 async def test_a_run_continues_an_export_and_its_result_returns_to_the_page(
     server: Server, chromium: Browser, tmp_path: Path, name: str
 ) -> None:

@@ -43,9 +43,10 @@ def patients() -> str:
     return "\n".join(("age,outcome,ward,smoker,pressure", *lines))
 
 
-# The gateway builds a model several times, which takes minutes if other tests use all cores.
+# The gateway builds a model several times, which takes a minute if other tests use all cores.
 @pytest.mark.timeout(480)
 @pytest.mark.large
+@pytest.mark.usefixtures("programs_with_torch")
 async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) -> None:
     token, record = new_token("admin", note="test")
     await system.bus.tokens.put(record)

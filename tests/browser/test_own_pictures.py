@@ -39,6 +39,7 @@ def a_photo(width: int, height: int) -> bytes:
 
 @pytest.mark.parametrize("channels", [1, 3])
 @pytest.mark.parametrize("size", [(360, 240), (240, 360)])
+@pytest.mark.in_ci("size0-3", "size1-1")
 async def test_the_browser_prepares_images_as_data_prepare_does(
     chromium: Browser, harness_page: Path, size: tuple[int, int], channels: int
 ) -> None:

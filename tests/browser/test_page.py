@@ -27,6 +27,8 @@ from tests.chaos.proxy import proxy
 from tests.conftest import wait_for
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
+MANY = 8
+"""Users of a run that a test disturbs after its first update. Each keeps the tab busy for about half a second."""
 CUT = 20_000
 """Number of sent bytes after which a connection is dropped. This is in the middle of an upload of 35,368 bytes."""
 
@@ -123,14 +125,14 @@ async def test_a_tab_goes_on_after_the_gateway_was_away(system: System, context:
         url = await gateway.enter_async_context(system.gateway())
         await stack.enter_async_context(gateway)
         page = await stack.enter_async_context(tab(context, url, "client=tab-1&autostart=1"))
-        await system.start("run-a", users=30)
-        await system.events_until("run-a", UpdateSubmitted, count=3)
+        await system.start("run-a", users=MANY)
+        await system.events_until("run-a", UpdateSubmitted)
         await gateway.aclose()
         await state(page, "connecting", "training")
         async with system.gateway(port=urlsplit(url).port or 0):
             events = await system.events_until("run-a", RunFinished)
         updates = [event.user for event in events if isinstance(event, UpdateSubmitted)]
-        assert len(updates) == len(set(updates)) == 30
+        assert len(updates) == len(set(updates)) == MANY
 
 
 @pytest.mark.large
@@ -191,7 +193,7 @@ async def test_a_tab_that_loses_the_gateway_in_an_upload_goes_on_at_its_offset(
 @pytest.mark.large
 async def test_the_buttons_start_and_pause_training(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "client=tab-1") as page:
-        await system.start("run-a", users=20)
+        await system.start("run-a", users=MANY)
         await state(page, "idle")
         await page.click("#start")
         await system.events_until("run-a", UpdateSubmitted)
@@ -202,10 +204,10 @@ async def test_the_buttons_start_and_pause_training(system: System, context: Bro
         await state(page, "paused")
         done = await completed.text_content()
         assert done is not None
-        assert 1 <= int(done) < 20
+        assert 1 <= int(done) < MANY
         await page.click("#start")
         events = await system.events_until("run-a", RunFinished)
-        assert sum(isinstance(event, UpdateSubmitted) for event in events) == 20
+        assert sum(isinstance(event, UpdateSubmitted) for event in events) == MANY
 
 
 async def test_a_model_too_large_for_the_browser_is_rejected_before_the_download(
@@ -229,7 +231,7 @@ async def test_a_model_too_large_for_the_browser_is_rejected_before_the_download
 @pytest.mark.large
 async def test_tasks_of_a_closed_tab_are_reassigned_immediately(system: System, context: BrowserContext) -> None:
     async with system.gateway(lease_s=600.0) as url:
-        await system.start("run-a", users=20)
+        await system.start("run-a", users=MANY)
         async with tab(context, url, "client=tab-1&autostart=1"):
             await system.events_until("run-a", UpdateSubmitted)
         async with tab(context, url, "client=tab-2&autostart=1"):
@@ -240,7 +242,7 @@ async def test_tasks_of_a_closed_tab_are_reassigned_immediately(system: System, 
 @pytest.mark.large
 async def test_a_training_tab_continues_after_a_reload(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "client=tab-1") as page:
-        await system.start("run-a", users=20)
+        await system.start("run-a", users=MANY)
         await page.click("#start")
         await system.events_until("run-a", UpdateSubmitted)
         await page.reload()

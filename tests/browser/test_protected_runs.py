@@ -23,7 +23,7 @@ from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.schemas.tokens import new_token
-from tests.browser.conftest import WAIT_MS, launched
+from tests.browser.conftest import LIGHT_CHROMIUM, WAIT_MS, WITHOUT_GPU, launched
 from tests.browser.system import DEADLINE_S, TOKEN, System, whole_system
 from tests.browser.tabs import tab
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
@@ -164,8 +164,9 @@ async def test_a_tab_refuses_runs_until_the_person_changes_their_demands(setup: 
 @pytest.mark.large
 async def test_a_page_without_https_refuses_protected_runs(setup: Setup) -> None:
     await setup.start("masked", protection=SMALL)
+    by_name = ("--no-proxy-server", f"--host-resolver-rules=MAP {HOST} 127.0.0.1")
     async with (
-        launched("--disable-gpu", "--no-proxy-server", f"--host-resolver-rules=MAP {HOST} 127.0.0.1") as browser,
+        launched(*WITHOUT_GPU, *by_name, program=LIGHT_CHROMIUM) as browser,
         tab(await browser.new_context(), setup.url.replace("127.0.0.1", HOST), "autostart=1") as page,
     ):
         await expect(page.locator("#privacy")).to_contain_text("the page was loaded without HTTPS")

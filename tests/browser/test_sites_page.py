@@ -12,7 +12,7 @@ from playwright.async_api import Browser, expect
 
 from fedbus.agents.tools.analysis.report.write import render_html
 from tests.browser.test_dashboard import AXE, go, problems_of
-from tests.commands.conftest import CommandForks, Shell, command_environment
+from tests.commands.conftest import Shell, shared_forks
 from tests.commands.federation import Federation
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
@@ -21,12 +21,10 @@ LACKING = re.compile("label|misclassified|deadline|photo|in this tab|rejected up
 
 @pytest_asyncio.fixture(loop_scope="session")
 async def shell(tmp_path: Path, client_page: Path) -> AsyncIterator[Shell]:
-    forks = CommandForks(command_environment())
-    shell = Shell(tmp_path, forks)
+    shell = Shell(tmp_path, shared_forks())
     shell.environment["FEDBUS_GATEWAY_STATIC_DIR"] = str(client_page)
     yield shell
     await shell.close()
-    forks.close()
 
 
 async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser, shell: Shell, viewer: Path) -> None:

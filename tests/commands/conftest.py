@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.tools.system import local_system
+from tests import warm_python
 from tests.commands.forked import CommandForks, ForkedProcess
 from tests.commands.program import COMMAND
 from tests.conftest import wait_for
 
 ROOT = Path(__file__).parents[2]
-WITH_TORCH = "tests.commands.warm_torch"
 
 
 @dataclass
@@ -86,10 +86,6 @@ class Shell:
         self._running: list[Running] = []
         self.environment = command_environment()
 
-    def preload_torch(self) -> None:
-        """Fork later commands from a process that has imported torch. This saves ten seconds for each build."""
-        self.forks = shared_forks(WITH_TORCH)
-
     async def start(self, *words: str, **environment: str) -> Running:
         """Starts ``fedbus WORDS``."""
         return await self.start_module(COMMAND, *words, **environment)
@@ -143,17 +139,16 @@ class Shell:
             await one.process.wait()
 
 
+def shared_forks() -> CommandForks:
+    """Return this process's fork server. It has imported torch if the test has asked for ``programs_with_torch``."""
+    return _forks_with(warm_python.chosen_imports())
+
+
 @cache
-def shared_forks(*modules: str) -> CommandForks:
-    """Return this process's fork server. pytest would repeat a session's fixture for each module that imports it."""
-    forks = CommandForks(command_environment(), modules)
+def _forks_with(imports: str) -> CommandForks:
+    forks = CommandForks(command_environment() | warm_python.variables(imports))
     atexit.register(forks.close)
     return forks
-
-
-@pytest.fixture(scope="session")
-def command_forks() -> CommandForks:
-    return shared_forks()
 
 
 @pytest.fixture(autouse=True)
@@ -163,8 +158,8 @@ def warm_launcher(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-async def shell(tmp_path: Path, command_forks: CommandForks) -> AsyncIterator[Shell]:
-    one = Shell(tmp_path, command_forks)
+async def shell(tmp_path: Path) -> AsyncIterator[Shell]:
+    one = Shell(tmp_path, shared_forks())
     try:
         yield one
     finally:

@@ -25,8 +25,16 @@ from tests.commands.launcher import launcher_on
 
 ROOT = Path(__file__).parents[2]
 START_S = 200
-"""Seconds until the server must answer. Before its first answer it imports its modules, which may include torch."""
-SERVER = f"import sys; sys.path.append({str(ROOT)!r}); from tests.commands.fork_server import main; main()"
+"""Seconds until the server must answer. Before that, it waits for its imports, which may include torch."""
+SERVER = f"""
+import gc, sys
+sys.path.append({str(ROOT)!r})
+gc.disable()
+import tests.warm_python.with_fedbus
+gc.enable()
+from fedbus.agents.tools.system import fork_server
+fork_server.main()
+"""
 """The checkout is last on the import path, so the server runs another version of fedbus if its Python finds one."""
 
 
@@ -59,15 +67,12 @@ class CommandForks:
 
     Args:
         environment: the variables with which the server imports its modules.
-        modules: further modules to import, such as torch.
         python: the interpreter.
     """
 
-    def __init__(
-        self, environment: Mapping[str, str], modules: Sequence[str] = (), python: str | Path = sys.executable
-    ) -> None:
+    def __init__(self, environment: Mapping[str, str], python: str | Path = sys.executable) -> None:
         self._server = subprocess.Popen(
-            [python, "-P", "-c", SERVER, *modules],
+            [python, "-P", "-c", SERVER],
             cwd=ROOT,
             env=environment,
             stdin=subprocess.PIPE,

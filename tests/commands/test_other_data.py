@@ -133,6 +133,7 @@ TASKS = {
 
 @pytest.mark.in_ci("segmentation")
 @pytest.mark.parametrize("task", TASKS)
+@pytest.mark.usefixtures("programs_with_torch")
 def test_own_code_learns(task: str) -> None:
     study, rehearsal = CODE["Your own code"]
     for network, loss in re.findall(rf"\| {task} \|.*\| `(.*)` \| `(.*)` \|", PAGE):

@@ -6,15 +6,11 @@ hidden. ``make test-slow`` runs the pages. ``make test`` reports each block that
 
 from __future__ import annotations
 
-import contextlib
 import importlib.util
 import json
 import os
 import re
-import shlex
-import signal
 import sys
-import time
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -24,9 +20,7 @@ from tokenizers import Tokenizer
 from tokenizers.models import WordLevel
 from tokenizers.pre_tokenizers import Whitespace
 
-from tests.commands.conftest import ROOT, shared_forks, write_own_modules
-from tests.commands.forked import ForkedProcess
-from tests.commands.program import COMMAND
+from tests.commands.conftest import ROOT, write_own_modules
 from tests.unit.data.pictures import picture, save
 
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
@@ -44,10 +38,9 @@ FULL_SIZE = {
     *(f"docs/examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text", "vit")),
 }
 """Pages that take half a minute or more. Other tests run the same commands with less data."""
-FIRST_STEPS = {"README.md", "docs/tutorial.md"}
-"""Pages whose commands all start as new processes. Those of other pages are forked, which saves two seconds each."""
-PLAIN = re.compile(r"""fedbus [\w .,:=/"'-]+""")
-"""Matches a command in which a shell would only split words and remove quotes."""
+AS_NEW_PROCESSES = "README.md"
+"""The page whose programs all do their own imports. Those of other pages are forked (``tests.warm_python``)."""
+NEEDS_TORCH = re.compile(r"import torch|artifacts build")
 
 
 def _module() -> ModuleType:
@@ -70,41 +63,7 @@ NOT_RUN = [
 ]
 
 
-class ForkingReader(reading.Reader):
-    """Starts each plain ``fedbus`` command as a fork of a process that has imported its modules."""
-
-    def __enter__(self) -> ForkingReader:
-        self._forked: list[ForkedProcess] = []
-        return super().__enter__()
-
-    def __exit__(self, *details: object) -> None:
-        for process in reversed(self._forked):
-            with contextlib.suppress(ProcessLookupError):
-                process.send_signal(signal.SIGTERM)
-        super().__exit__(*details)
-        for process in self._forked:
-            process.exit.result(timeout=60)
-
-    def command(self, line: str) -> None:
-        if not PLAIN.fullmatch(line):
-            super().command(line)
-            return
-        log = self.folder / f"forked-{len(self._forked)}.txt"
-        log.touch()
-        process = shared_forks().start(self.folder, (COMMAND, *shlex.split(line)[1:]), self.environment, log)
-        self._forked.append(process)
-        ready_text = next((text for start, text in reading.LASTING.items() if line.startswith(start)), None)
-        if ready_text is None:
-            assert process.exit.result() == 0, f"$ {line}\n{log.read_text()}"
-            return
-        deadline = time.monotonic() + reading.READY_S
-        while ready_text not in log.read_text():
-            assert process.returncode is None, f"$ {line}\n{log.read_text()}"
-            assert time.monotonic() < deadline, f"$ {line}\n{log.read_text()}"
-            time.sleep(0.1)
-
-
-def reader(folder: Path, *, forks: bool = False) -> Any:
+def reader(folder: Path) -> Any:
     """Return a reader in ``folder`` on a machine without extras, where the system chooses ports."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("FEDBUS_", "NATS_", "OPENAI_"))}
     # Pages download models, which needs the machine's certificates instead of the single one of conftest.py.
@@ -116,17 +75,18 @@ def reader(folder: Path, *, forks: bool = False) -> Any:
         "FEDBUS_GATEWAY_PORT": "0",
         "FEDBUS_FASHION_MNIST": str(folder / "not-installed"),
     }
-    reader_class = ForkingReader if forks else reading.Reader
-    return reader_class(folder, kept | machine)
+    return reading.Reader(folder, kept | machine)
 
 
 @pytest.mark.docs
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("name", [pytest.param(name, marks=[pytest.mark.full] * (name in FULL_SIZE)) for name in RUN])
-def test_a_page_works_as_printed(name: str, tmp_path: Path) -> None:
+def test_a_page_works_as_printed(name: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
     page = (ROOT / name).read_text().removesuffix(EXAMPLE)
     given(name, tmp_path)
-    with reader(tmp_path, forks=name not in FIRST_STEPS) as page_reader:
+    if name != AS_NEW_PROCESSES:
+        request.getfixturevalue("programs_with_torch" if NEEDS_TORCH.search(page) else "programs_with_fedbus")
+    with reader(tmp_path) as page_reader:
         needed = next((command for command in NEEDED if f"`{command}`" in page), "")
         if needed and not any(STARTS.search(block.text) for block in BLOCKS[name] if not block.not_run):
             page_reader.command(needed)

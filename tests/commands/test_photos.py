@@ -32,8 +32,8 @@ def photos(shell: Shell) -> Path:
 
 
 @pytest.mark.large
+@pytest.mark.usefixtures("programs_with_torch")
 async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell: Shell, photos: Path) -> None:
-    shell.preload_torch()
     command = ("demo", "--model", "vit", "--data", "photos", "--labeller", "model:labeller", "--clients", "native:1")
     # A labeller with random weights is never sure.
     cache = {"XDG_CACHE_HOME": str(shell.folder / "cache"), "FEDBUS_LABELLER_MIN_PROBABILITY": "0"}

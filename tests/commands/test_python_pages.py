@@ -22,6 +22,7 @@ EXPORTS = (ROOT / "docs" / "exports.md").read_text()
 
 
 @pytest.mark.docs
+@pytest.mark.usefixtures("programs_with_torch")
 async def test_the_programs_of_the_page_run_in_order(shell: Shell, fedbus_system: InstanceInfo) -> None:
     write_own_modules(shell.folder)
     local, own_data, connected, recorded = PROGRAMS[:4]
@@ -78,6 +79,7 @@ async def test_the_exports_of_the_page_end_with_where_to_look(shell: Shell, fedb
 
 
 @pytest.mark.docs
+@pytest.mark.usefixtures("programs_with_fedbus")
 def test_the_notebook_runs_from_its_first_cell_to_its_last(tmp_path: Path) -> None:
     nbformat = pytest.importorskip("nbformat")
     spec = importlib.util.spec_from_file_location("run_notebook", ROOT / "docs" / "run_notebook.py")

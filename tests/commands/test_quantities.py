@@ -24,8 +24,8 @@ def flats(rows: int) -> str:
 
 
 @pytest.mark.large
+@pytest.mark.usefixtures("programs_with_torch")
 async def test_a_demo_estimates_prices_and_exports_a_model_that_returns_them(shell: Shell) -> None:
-    shell.preload_torch()
     (shell.folder / "flats.csv").write_text(flats(240))
     await shell.run("data", "prepare", "flats.csv", "--label", "price", "-o", "flats", "--held-out", "0.25")
     said = await shell.run(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import shutil
+import sys
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -18,9 +18,7 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.session import joined
 from tests.broker.gateway.test_data import prepared, upload
 from tests.browser.conftest import launched
-from tests.commands.conftest import WITH_TORCH, Shell
-from tests.commands.forked import CommandForks
-from tests.commands.program import COMMAND
+from tests.commands.conftest import Shell
 from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos
 
 OPTIONS = ("--data", "photos", "--model", "tiny/vit", "--labeller", "model:tiny/teacher", "--rounds", "2")
@@ -42,6 +40,7 @@ def write_downloaded(hub: Path, name: str, classes: dict[str, int]) -> None:
 
 @pytest.mark.large
 @pytest.mark.timeout(600)
+@pytest.mark.usefixtures("programs_with_torch")
 async def test_demo_dashboard_python_and_files_train_the_same_model(
     shell: Shell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -60,17 +59,15 @@ async def test_demo_dashboard_python_and_files_train_the_same_model(
         monkeypatch.setenv(name, value)
     monkeypatch.chdir(tmp_path)
 
-    # The hub's client reads its variables during its import, so the commands need a fork server of their own.
-    with contextlib.closing(CommandForks(shell.environment, [WITH_TORCH])) as forks:
-        for words in (
-            (COMMAND, "demo", *OPTIONS, "--clients", "native:1"),
-            ("fedbus", "simulate", *OPTIONS, "--out", "options"),
-            ("fedbus", "sweep", "run.toml"),
-            ("study",),
-        ):
-            program = shell.start_fork(forks, *words)
-            assert await program.ended(within_s=300) == 0, program.said
-            assert "whitened" in program.said
+    for words in (
+        ("-m", "fedbus", "demo", *OPTIONS, "--clients", "native:1"),
+        ("-m", "fedbus", "simulate", *OPTIONS, "--out", "options"),
+        ("-m", "fedbus", "sweep", "run.toml"),
+        ("study.py",),
+    ):
+        program = await shell.start_program(sys.executable, *words)
+        assert await program.ended(within_s=300) == 0, program.said
+        assert "whitened" in program.said
 
     async with (
         running_system(tmp_path / "store", tmp_path / "logs", gateway_port=0) as system,

@@ -63,6 +63,7 @@ def test_a_missing_key_is_named() -> None:
 
 @pytest.mark.large
 @pytest.mark.timeout(360)
+@pytest.mark.usefixtures("programs_with_torch")
 def test_it_runs_the_demo_on_a_folder_of_photos(tmp_path: Path) -> None:
     write_photos(tmp_path / "my photos")
     write_classifier(tmp_path / "vit", BELIEVED)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 import fedbus
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
@@ -15,6 +17,7 @@ from tests.broker.gateway.conftest import JOIN, granted, reading, serving
 from tests.broker.gateway.test_data import photos, prepared, upload
 from tests.commands.conftest import Shell
 
+pytestmark = pytest.mark.usefixtures("programs_with_torch")
 STORED = Path(__file__).with_name("run_starts.json")
 
 

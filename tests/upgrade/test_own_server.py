@@ -8,7 +8,6 @@ import pytest
 
 from fedbus.bus.broker.cluster import free_ports
 from tests.commands.conftest import Running, Shell
-from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.commands.test_streams import login, start_broker
 from tests.conftest import BuiltOnce, wait_for

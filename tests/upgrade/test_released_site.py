@@ -9,7 +9,6 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated
 from tests.commands.conftest import Running, Shell
-from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.commands.federation import STUDY, Federation, only, patients
 from tests.conftest import BuiltOnce, wait_for

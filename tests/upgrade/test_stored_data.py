@@ -11,7 +11,6 @@ from PIL import Image
 
 from fedbus.data.dataset import load_dataset
 from tests.commands.conftest import Shell
-from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.conftest import BuiltOnce, wait_for
 from tests.upgrade.releases import WITH_STORED_DATA, Version, released

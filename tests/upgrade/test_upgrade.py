@@ -15,7 +15,6 @@ import nats
 import pytest
 
 from tests.commands.conftest import Running, Shell
-from tests.commands.conftest import command_forks as command_forks
 from tests.commands.conftest import shell as shell
 from tests.conftest import BuiltOnce
 from tests.installed.wheel import current_wheel

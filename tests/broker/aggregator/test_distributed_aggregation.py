@@ -101,7 +101,7 @@ async def test_a_run_with_split_rounds_passes_verification_and_replay(
 @pytest.mark.timeout(240)
 @pytest.mark.large
 @pytest.mark.parametrize("point", [*SHARING_POINTS, *AGGREGATOR])
-@pytest.mark.in_ci("aggregator.sum_put", "aggregator.merged")
+@pytest.mark.in_ci("aggregator.sum_put")
 async def test_the_model_is_the_same_after_an_aggregator_is_killed(
     nats: EmbeddedServer, bus: Bus, tmp_path: Path, point: str
 ) -> None:

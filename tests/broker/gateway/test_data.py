@@ -26,6 +26,7 @@ from fedbus.data.dataset import load_dataset
 from tests.broker.gateway.conftest import JOIN, Gateway, granted, reading, serving
 from tests.unit.data.test_child_process import DEEP_KEY
 
+pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 PREPARED_S = 300.0
 """Seconds to start the process that prepares data, which imports pandas and torch, and to build a small model."""
 

@@ -40,9 +40,9 @@ def photos(count: int, folders: tuple[str, ...] = ("photos",)) -> bytes:
     return archive.getvalue()
 
 
-# Building a model and importing torch in four processes takes a minute, and longer if other tests use all cores.
 @pytest.mark.large
 @pytest.mark.timeout(600)
+@pytest.mark.usefixtures("programs_with_torch")
 async def test_photos_without_labels_can_be_trained_on(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -71,6 +71,7 @@ def assert_same_training(engine: Engine, reference: Engine, manifest: ArtifactMa
         pytest.param("lora:2", {}, id="lora"),
     ],
 )
+@pytest.mark.in_ci("lora", "head, adamw")
 def test_the_converted_engine_trains_like_the_training_build(
     build: Callable[..., Built], mode: str, options: dict[str, Any]
 ) -> None:

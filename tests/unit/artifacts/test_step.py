@@ -65,7 +65,7 @@ def test_recurrent_models_train_as_in_torch(name: str, tmp_path: Path) -> None:
         if (name, mode) != ("Llama", "*.bias")
     ],
 )
-@pytest.mark.in_ci("ViT-lora:2", "MobileNetV1-last-1")
+@pytest.mark.in_ci("ViT-lora:2", "ResNet-last-1")
 # All layers of MobileNet V2 take minutes while other tests use the cores.
 @pytest.mark.timeout(900)
 def test_models_of_hugging_face_train_as_in_torch(name: str, mode: str, tmp_path: Path) -> None:

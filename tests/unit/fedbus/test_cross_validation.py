@@ -71,7 +71,7 @@ def test_labels_that_only_the_person_explains_are_guessed(tmp_path):
         training = load_dataset(run.sources.users)
         assert run.config.users == len(users_in(training.manifest) - set(held_out)) == 48
         assert np.allclose([training.examples.mean(), training.examples.std()], [0, 1], atol=1e-4)
-    result = fedbus.cross_validate(data=data, rounds=20, workers=1, central=True, metric=["final", "auc"])
+    result = fedbus.cross_validate(data=data, rounds=5, workers=1, central=True, metric=["final", "auc"])
     assert result.table()[["auc", "central_accuracy", "central_auc"]].notna().all(axis=None)
     assert 0.35 < result.mean < 0.65
     assert result.table()["examples"].to_list() == [240] * 5

@@ -56,6 +56,7 @@ def bundled() -> ArtifactManifest:
 
 
 @pytest.mark.large
+@pytest.mark.usefixtures("programs_with_torch")
 def test_the_programs_for_transformers_and_onnxruntime_predict_the_same_class_as_fedbus(
     bundled: ArtifactManifest, tmp_path: Path
 ) -> None:

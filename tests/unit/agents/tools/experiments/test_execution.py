@@ -94,6 +94,7 @@ def test_a_new_recording_counts_and_not_a_damaged_one_under_another_label(tmp_pa
 
 @pytest.mark.large
 @pytest.mark.parametrize("training", [{"ditto": 0.5}, {"personal": ["classifier"]}, {}])
+@pytest.mark.in_ci("training1")
 def test_the_users_are_measured_with_their_own_models_and_found_again(tmp_path: Path, training: dict[str, Any]):
     (run,) = runs_of(held_back=0.34, training={"learning_rate": 0.05, **training})
     (first,) = done(list(simulate_runs([run], RunRecordings(tmp_path), workers=1)))

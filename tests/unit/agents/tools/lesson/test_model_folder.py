@@ -43,6 +43,7 @@ def test_without_torch_the_error_says_to_copy_a_folder(tmp_path: Path) -> None:
 
 
 @pytest.mark.large
+@pytest.mark.usefixtures("programs_with_torch")
 def test_without_internet_the_error_says_to_copy_a_folder(tmp_path: Path) -> None:
     error = error_of_prepare(tmp_path / "model", HF_HUB_OFFLINE="1", HF_HUB_CACHE=str(tmp_path / "hub"))
     assert "cannot be downloaded" in error
@@ -63,26 +64,50 @@ def test_the_artifacts_of_another_model_are_refused(tmp_path: Path) -> None:
         ensure_lesson_artifacts(tmp_path, 2)
 
 
-@pytest.mark.large
-@pytest.mark.timeout(600)
-@pytest.mark.parametrize("prepared", [(3,), (2, 3, 4, 5)], ids=["one", "all"])
-@pytest.mark.in_ci("one")
-def test_a_prepared_folder_can_be_copied_and_repaired(
-    built_once: BuiltOnce, tmp_path: Path, prepared: tuple[int, ...]
-) -> None:
-    stick = shutil.copytree(lesson_model(built_once, *prepared), tmp_path / "stick", symlinks=True)
+def damaged_stick(built_once: BuiltOnce, folder: Path, *prepared: int) -> Path:
+    """Copy a prepared folder, and give it damaged artifacts for five things."""
+    stick = shutil.copytree(lesson_model(built_once, *prepared), folder / "stick", symlinks=True)
     damaged = shutil.copytree(stick / "3-things", stick / "5-things", dirs_exist_ok=True)
     (damaged / "prefix.onnx").write_bytes(b"cut off")
+    return stick
+
+
+def assert_usable(stick: Path, things: int) -> None:
+    folder = ensure_lesson_artifacts(stick, things)
+    manifest = load_manifest(folder)
+    assert [tensor.shape for tensor in manifest.trainable] == [(things, 1024)]
+    assert not np.fromfile(folder / "trainable.f32", np.float32).any()
+    assert sum(file.size for file in manifest.files_of(STEP).values()) < 12_000_000
+
+
+@pytest.mark.large
+@pytest.mark.timeout(600)
+def test_a_prepared_folder_can_be_copied_and_only_its_damaged_part_is_built_again(
+    built_once: BuiltOnce, tmp_path: Path
+) -> None:
+    def stop_at_the_build(line: str) -> None:
+        if line.startswith("building"):
+            raise InterruptedError(line)
+
+    stick = damaged_stick(built_once, tmp_path, 3)
+    assert_usable(stick, 3)
     with pytest.raises(ManifestError, match=r"no complete model.*prefix\.onnx"):
         ensure_lesson_artifacts(stick, 5)
+    with only_for(3):
+        prepare(stick, report=pytest.fail)
+    with hub_model(FEW_PHOTOS_MODEL), only_for(3, 5), pytest.raises(InterruptedError, match="for 5 things"):
+        prepare(stick, report=stop_at_the_build)
+
+
+@pytest.mark.large
+@pytest.mark.full
+@pytest.mark.timeout(600)
+def test_a_folder_for_all_numbers_of_things_is_repaired(built_once: BuiltOnce, tmp_path: Path) -> None:
+    stick = damaged_stick(built_once, tmp_path, 2, 3, 4, 5)
     lines: list[str] = []
-    with hub_model(FEW_PHOTOS_MODEL), only_for(*prepared, 5):
+    with hub_model(FEW_PHOTOS_MODEL):
         prepare(stick, report=lines.append)
         assert lines[1:] == ["building the model for 5 things"]
         prepare(stick, report=pytest.fail)
-    for things in {*prepared, 5}:
-        folder = ensure_lesson_artifacts(stick, things)
-        manifest = load_manifest(folder)
-        assert [tensor.shape for tensor in manifest.trainable] == [(things, 1024)]
-        assert not np.fromfile(folder / "trainable.f32", np.float32).any()
-        assert sum(file.size for file in manifest.files_of(STEP).values()) < 12_000_000
+    for things in (2, 3, 4, 5):
+        assert_usable(stick, things)

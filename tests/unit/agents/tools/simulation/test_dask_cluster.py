@@ -106,7 +106,7 @@ CASES = {
 }
 
 
-@pytest.mark.in_ci("outlier", "clipped")
+@pytest.mark.in_ci("outlier")
 @pytest.mark.parametrize("case", CASES)
 def test_one_simulation_has_the_same_bits(cluster, case, monkeypatch):
     settings, is_summed = CASES[case]

@@ -1,16 +1,17 @@
-"""Run fedbus's fork server with the modules that commands need, and those that the arguments name.
+"""Import what commands and agents need, without torch.
 
-This module imports nothing of the tests, because they change environment variables.
+This module imports nothing of the tests that changes environment variables. Released versions of fedbus run it too.
 """
 
-import gc
 import sys
 from importlib import import_module
 
-from fedbus.agents.tools.system import fork_server
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.tools.system.fork_server import PRELOADED
+from tests import shared_sessions
 
 COMMANDS = "fedbus.agents.tools.cli"
-IMPORTED_LATE = ("fedbus.agents.helper.service", "fedbus.artifacts.engines.step", "pandas")
+IMPORTED_LATE = ("fedbus.agents.helper.service", "pandas")
 """Modules that many commands and agents import only when they need them."""
 
 
@@ -24,11 +25,8 @@ def import_what_commands_need() -> None:
         del sys.modules[name]
 
 
-def main() -> None:
-    # Imports create only objects that stay.
-    gc.disable()
-    import_what_commands_need()
-    for name in (*IMPORTED_LATE, *sys.argv[1:]):
-        import_module(name)
-    gc.enable()
-    fork_server.main()
+import_what_commands_need()
+for module in (*PRELOADED, *IMPORTED_LATE):
+    import_module(module)
+shared_sessions.share()
+shared_sessions.open_ahead(DEFAULT_ARTIFACTS)
