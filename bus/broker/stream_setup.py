@@ -76,7 +76,8 @@ async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) 
     except TimeoutError:
         raise BrokerUnavailableError(
             f"the broker at {address} does not answer requests about its streams: {error_text(link.outage)}",
-            hint="look at the broker's log; a cluster needs a server for each replica, and more than half must run",
+            hint="look at the broker's log; a cluster needs a server for each replica. All its servers must run at its "
+            "first start, and more than half of them later",
         ) from None
     except PermissionDeniedError as error:
         raise PermissionDeniedError(

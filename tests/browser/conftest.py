@@ -157,6 +157,12 @@ async def chromium_with_gpu() -> AsyncIterator[Browser]:
         yield browser
 
 
+@pytest.fixture
+def chromium_for_engine(request: pytest.FixtureRequest, engine: str) -> Browser:
+    """Return the Chromium that the test's ``engine`` needs. One with an emulated GPU takes seconds longer to start."""
+    return request.getfixturevalue("chromium_with_gpu" if "webgpu" in engine else "chromium")
+
+
 @dataclass
 class Site:
     """A served page: its URL and the requested object paths."""

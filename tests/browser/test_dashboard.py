@@ -450,13 +450,17 @@ async def test_the_rounds_of_a_long_run_have_pages(chromium: Browser, viewer: Pa
 
 
 @pytest.mark.large
-async def test_ten_thousand_users_are_shown_and_found(chromium: Browser, viewer: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("users", [1_000, 10_000])
+@pytest.mark.in_ci("1000")
+async def test_thousands_of_users_are_shown_and_found(
+    chromium: Browser, viewer: Path, tmp_path: Path, users: int
+) -> None:
     """benchmarks/bench_page.py measures how long this blocks the page's main thread."""
     page = await chromium.new_page(viewport={"width": 1280, "height": 900})
     await page.goto(viewer.as_uri())
-    (tmp_path / "a.jsonl.gz").write_bytes(recording_of(*a_run(users=10_000, rounds=1)))
+    (tmp_path / "a.jsonl.gz").write_bytes(recording_of(*a_run(users=users, rounds=1)))
     await page.locator("input[type=file]").set_input_files(tmp_path / "a.jsonl.gz")
-    await expect(page.locator(".key").first).to_contain_text("10,000 accepted")
+    await expect(page.locator(".key").first).to_contain_text(f"{users:,} accepted")
     await go(page, f"runs/{RUN}/rounds/1")
     assert await page.locator("#users .fall").count() < 100, "only visible rows are in the document"
     await page.locator(".grid canvas").focus()

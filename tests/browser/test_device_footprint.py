@@ -144,7 +144,7 @@ async def test_two_tabs_continue_when_the_storage_quota_is_exceeded(system: Syst
 
 
 async def test_the_screen_stays_on_while_a_phone_trains(system: System, chromium: Browser) -> None:
-    context = await chromium.new_context(**PHONE)  # type: ignore[arg-type]
+    context = await chromium.new_context(**PHONE, permissions=["screen-wake-lock"])  # type: ignore[arg-type]
     await context.add_init_script(RECORD_WAKE_LOCKS)
     async with system.gateway() as url, tab(context, url, "client=phone") as page:
         assert await page.evaluate(IS_SCREEN_KEPT_ON, False)

@@ -144,20 +144,20 @@ async def test_with_webgpu_only_shape_computations_run_on_the_cpu(
 @pytest.mark.parametrize("engine", ["ort-wasm", "ort-webgpu"])
 @pytest.mark.in_ci("ort-wasm-int8")
 async def test_a_reduced_backbone_gives_the_same_update_on_every_engine(
-    chromium_with_gpu: Browser, harness_page: Path, tmp_path: Path, stored: ReducedAs, engine: str
+    chromium_for_engine: Browser, harness_page: Path, tmp_path: Path, stored: ReducedAs, engine: str
 ) -> None:
     options = BuildOptions("head", engines=(STEP,), backbone_dtype=stored)
     build_artifacts(shallow_base(1), options, tmp_path, command="tests")
     recorded = recorded_task(tmp_path, images=8)
     native, _ = run_natively(recorded, tmp_path, "onnxruntime")
     assert np.linalg.norm(native.delta) > 0
-    (answer,) = await harness(chromium_with_gpu, harness_page, recorded, engine=engine)
+    (answer,) = await harness(chromium_for_engine, harness_page, recorded, engine=engine)
     assert answer["metrics"]["predictions"] == list(native.metrics.predictions)
     difference = np.linalg.norm(delta_of(answer) - native.delta) / np.linalg.norm(native.delta)
     print(f"{stored}, {engine}: {difference:.1e}")
     assert difference < REDUCED_TOLERANCE
     if engine == "ort-webgpu":
-        on_cpu = await harness(chromium_with_gpu, harness_page, recorded, engine=engine, placement=True)
+        on_cpu = await harness(chromium_for_engine, harness_page, recorded, engine=engine, placement=True)
         print(f"on the CPU with ort-webgpu: {on_cpu}")
         assert ("QuantizeLinear" in on_cpu["prefix"]) == (stored == "int8")
 

@@ -121,7 +121,7 @@ async def test_a_tab_and_a_native_client_get_the_model_of_the_simulation(
 @pytest.mark.parametrize("engine", ["ort-wasm", "ort-webgpu", "ort-training"])
 @pytest.mark.in_ci("ort-wasm", "ort-training")
 async def test_each_engine_of_the_browser_gets_corrected_parameters(
-    chromium_with_gpu: Browser, harness_page: Path, engine: str
+    chromium_for_engine: Browser, harness_page: Path, engine: str
 ) -> None:
     corrections = {"momentum": 0.9, "weight_decay": 0.01, "proximal": 1.0}
     examples = load_dataset(USERS_DATA).images[:10]
@@ -131,7 +131,7 @@ async def test_each_engine_of_the_browser_gets_corrected_parameters(
         for more in ({}, corrections)
     )
     native, _ = run_natively(corrected)
-    without, answer = await harness(chromium_with_gpu, harness_page, plain, corrected, engine=engine)
+    without, answer = await harness(chromium_for_engine, harness_page, plain, corrected, engine=engine)
     change = np.linalg.norm(native.delta)
     assert np.linalg.norm(delta_of(answer) - native.delta) < TOLERANCE * change
     assert np.linalg.norm(delta_of(without) - native.delta) > 0.1 * change

@@ -114,24 +114,24 @@ def random_images(count: int, side: int) -> tuple[list[Any], Tensor, list[int]]:
 
 
 @pytest.mark.large
-@pytest.mark.parametrize("device", ["wasm", "webgpu"])
+@pytest.mark.parametrize("engine", ["wasm", "webgpu"])
 @pytest.mark.parametrize("optimizer", ["sgd", "adamw"])
 @pytest.mark.in_ci("sgd-wasm")
 async def test_a_cnn_learns_as_in_torch(
-    server: Server, chromium: Browser, chromium_with_gpu: Browser, optimizer: str, device: str
+    server: Server, chromium_for_engine: Browser, optimizer: str, engine: str
 ) -> None:
     torch.manual_seed(1)
     # The second convolution is large enough for Winograd's method.
     layers = nn.Conv2d(1, 16, 3), nn.ReLU(), nn.MaxPool2d(2), nn.Conv2d(16, 16, 3), nn.Tanh(), nn.Flatten()
     module = nn.Sequential(*layers, nn.Linear(400, 3))
-    initial, name = copy.deepcopy(module.state_dict()), f"cnn-{optimizer}-{device}"
+    initial, name = copy.deepcopy(module.state_dict()), f"cnn-{optimizer}-{engine}"
     server.build(name, Model(module, Images(16, channels=1), ["a", "b", "c"]), optimizer=optimizer)
     images, inputs, labels = random_images(11, 16)
     reference, rate = (DecoupledSgd, RATE) if optimizer == "sgd" else (OrtAdamW, 0.003)
     losses = train(module, lambda at: cross_entropy(module(inputs[at]), torch.tensor(labels[at])), 11, reference, rate)
-    async with server.page(chromium_with_gpu if device == "webgpu" else chromium) as page:
-        result = await fit(page, name, images, labels, device, rate)
-    assert f" {device}" in result["about"]["engine"]
+    async with server.page(chromium_for_engine) as page:
+        result = await fit(page, name, images, labels, engine, rate)
+    assert f" {engine}" in result["about"]["engine"]
     assert result["steps"] == pytest.approx(losses, rel=1e-4)
     means = np.reshape(losses, (EPOCHS, 3)) @ [4, 4, 3] / 11
     assert [epoch["loss"] for epoch in result["epochs"]] == pytest.approx(means.tolist(), rel=1e-4)

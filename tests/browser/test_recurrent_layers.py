@@ -16,12 +16,12 @@ pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large, pyte
 
 @pytest.mark.parametrize("engine", ["ort-wasm", "ort-webgpu"])
 @pytest.mark.in_ci("ort-wasm")
-async def test_an_lstm_gives_the_same_update_on_every_engine(chromium_with_gpu, harness_page, tmp_path, engine):
+async def test_an_lstm_gives_the_same_update_on_every_engine(chromium_for_engine, harness_page, tmp_path, engine):
     build_artifacts(Model(MODULES["LSTM"]().module, Text(12), 30), BuildOptions("full"), tmp_path, command="tests")
     windows = np.random.default_rng(0).integers(0, 30, (5, 12), np.int32)
     recorded = recorded_examples(tmp_path, windows, [1, 2, 3, 4, 5], kind="text", **BATCHES)
     native, _ = run_natively(recorded, tmp_path, "onnxruntime")
     assert np.linalg.norm(native.delta) > 0
-    (answer,) = await harness(chromium_with_gpu, harness_page, recorded, engine=engine)
+    (answer,) = await harness(chromium_for_engine, harness_page, recorded, engine=engine)
     assert answer["metrics"]["predictions"] == list(native.metrics.predictions)
     assert np.linalg.norm(delta_of(answer) - native.delta) < TOLERANCE * np.linalg.norm(native.delta)

@@ -25,9 +25,13 @@ TOKEN = "a-token-for-this-test"
 
 
 async def start_brokers(shell: Shell, logins: Path) -> str:
-    """Three nats-servers with docker/nats.conf, and the address of all."""
+    """Start three nats-servers with docker/nats.conf, and return the address of all.
+
+    A new cluster elects no leader until all its servers run, so each must be seen to have started.
+    """
     write_logins(logins, cluster=BROKERS)
-    clients, routes = free_ports(3), free_ports(3)
+    ports = free_ports(2 * len(BROKERS))
+    clients, routes = ports[::2], ports[1::2]
     for name, port, route in zip(BROKERS, clients, routes, strict=True):
         folder = shell.folder / name
         folder.mkdir()
@@ -37,7 +41,8 @@ async def start_brokers(shell: Shell, logins: Path) -> str:
         for other, where in zip(BROKERS, routes, strict=True):
             login = login.replace(f"@{other}:{ROUTE_PORT}", f"@127.0.0.1:{where}")
         (folder / "authorization.conf").write_text(login)
-        await shell.start_program(find_nats_server(), "-c", str(folder / "nats.conf"), "--name", name)
+        broker = await shell.start_program(find_nats_server(), "-c", str(folder / "nats.conf"), "--name", name)
+        await broker.says("Server is ready")
     return ",".join(f"nats://127.0.0.1:{port}" for port in clients)
 
 
