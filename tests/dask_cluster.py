@@ -34,7 +34,8 @@ class DaskCluster:
         (folder := self.folder / name).mkdir()
         with (folder / "log").open("w") as log:
             self.processes[name] = subprocess.Popen(
-                [sys.executable, "-m", "dask", *arguments, *LOCAL],
+                # With this option, `tests.warm_python` leaves the process alone. Tests look at its children.
+                [sys.executable, "-s", "-m", "dask", *arguments, *LOCAL],
                 cwd=folder,
                 env=os.environ | {"CUDA_VISIBLE_DEVICES": ""} | environment,
                 stderr=log,

@@ -51,6 +51,7 @@ from tests.chaos.proxy import Proxy, proxy
 from tests.chaos.system import environment, small
 from tests.conftest import wait_for
 
+pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 RUN_S = 150.0
 HERE, AT_SITE = 3, 3
 PIECE = 24

@@ -37,6 +37,7 @@ def few(tmp_path: Path) -> Path:
 
 
 @pytest.mark.large
+@pytest.mark.usefixtures("programs_with_fedbus")
 async def test_a_demo_asks_nothing_that_labels_run_has_paid_for_and_uses_its_file(
     server: LabelServer, few: Path, tmp_path: Path
 ) -> None:

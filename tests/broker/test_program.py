@@ -21,7 +21,7 @@ from fedbus.data.samples import write_images
 from fedbus.session import DisconnectedError
 
 SMALL = {"users": 3, "images_per_user": 2, "rounds": 1}
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("programs_with_fedbus")]
 
 
 async def test_events_come_live_and_again_however_late(fedbus_bus: fedbus.Fedbus) -> None:

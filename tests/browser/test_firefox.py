@@ -28,7 +28,7 @@ SCRIPT = Path(__file__).with_name("firefox.mjs")
 
 async def test_firefox_draws_every_view_and_trains(tmp_path: Path, client_page: Path) -> None:
     async with whole_system(tmp_path, client_page) as system, system.gateway() as url:
-        await system.start("fox", users=1)
+        await system.start("fox", users=3)
         # Under a driver, Firefox may hang with several threads: see in_firefox.py.
         views = [f"{url}/?client=fox{number}&threads=1#/{view}?token={TOKEN}" for number, view in enumerate(VIEWS)]
         node = await asyncio.create_subprocess_exec(

@@ -28,7 +28,7 @@ from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
 from tests.small_data import few_held_out
 
-pytestmark = pytest.mark.asyncio(loop_scope="session")
+pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.usefixtures("programs_with_fedbus")]
 PIXELS = "all => all.map(canvas => canvas.toDataURL())"
 
 

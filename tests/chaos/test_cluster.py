@@ -23,6 +23,7 @@ from tests.chaos.system import Chaos, Outcome, chaos_system, run_to_the_end, sma
 from tests.chaos.torn import Torn, leader_of, torn_cluster
 from tests.conftest import wait_for
 
+pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 CUT_S = 6.0
 """Seconds of separation. The other brokers elect a new leader in less time."""
 

@@ -41,6 +41,7 @@ from tests.chaos.proxy import Conditions, Proxy, proxy
 from tests.chaos.system import Outcome, events_so_far, run_to_the_end, small
 from tests.conftest import wait_for
 
+pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 Storm = Callable[[Network], Awaitable[None]]
 CUT = MAX_CHUNK_BYTES + 100_000
 SPARE = 20_000

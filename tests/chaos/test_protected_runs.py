@@ -47,7 +47,7 @@ from tests.conftest import wait_for
 from tests.run_options import config_of_options
 from tests.small_data import sources
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240), pytest.mark.usefixtures("programs_with_fedbus")]
 NAMES = ("own", "north")
 SMALL: dict[str, Any] = {"artifacts": DEFAULT_ARTIFACTS, "users": 4, "examples": 4, "rounds": 2, "quorum": 1.0}
 CRASHES = [

@@ -41,7 +41,7 @@ PROXIES = {
     ),
 }
 """For each program: the language of its block on the page, the file around the block, and its arguments."""
-pytestmark = [pytest.mark.large, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.large, pytest.mark.timeout(600), pytest.mark.usefixtures("programs_with_fedbus")]
 
 
 def blocks_of(heading: str, language: str = "sh") -> str:

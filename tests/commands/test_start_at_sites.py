@@ -15,7 +15,6 @@ from fedbus.agents.runtime.connection import read_connection
 from fedbus.data.dataset import load_dataset
 from tests.commands.federation import Federation, only
 
-pytestmark = pytest.mark.usefixtures("programs_with_torch")
 GUIDE = Path(__file__).parents[2] / "docs/guides/simulate.md"
 
 

@@ -18,6 +18,7 @@ import pytest
 from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW
 from tests.commands.conftest import Shell
 
+pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 WIDTH, HEIGHT = 60, 15
 ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 RUN = ("run", "start", "--users", "4", "--images", "4", "--rounds", "2", "--name", "shop", "--go")

@@ -5,8 +5,8 @@ a fork of the server run its program (``server.py``), and only stands in for it 
 programs that a shell, ``make`` or fedbus itself starts.
 
 Tests ask for this with the fixtures ``programs_with_fedbus`` and ``programs_with_torch``. They must not, if they look
-at a program's imports, process id or children, or if it must run other packages than this checkout's. Without
-``tests/faster_starts.pth`` in the environment, programs start as usual.
+at a program's imports, process id or children, or if it needs a namespace or other packages than this checkout's.
+Without ``tests/faster_starts.pth`` in the environment, programs start as usual.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from fedbus.agents.tools.system.fork_server import PRELOADED
 from tests import shared_sessions
 
 COMMANDS = "fedbus.agents.tools.cli"
-IMPORTED_LATE = ("fedbus.agents.helper.service", "pandas")
+IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore", "fedbus.agents.helper.service", "pandas")
 """Modules that many commands and agents import only when they need them."""
 
 

@@ -3,6 +3,7 @@
 from torch.onnx._internal.exporter._registration import ONNXRegistry
 from transformers import ViTForImageClassification  # noqa: F401
 
+import fedbus.agents.labeller.label_images
 import fedbus.artifacts.building.build
 import fedbus.artifacts.sources.image_classifier  # noqa: F401
 import tests.quiet_torch

@@ -21,7 +21,6 @@ from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime import retention
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA
 from fedbus.agents.runtime.run_control.run_commands import go_back
 from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, find_models
 from fedbus.agents.tools.analysis.replay import replay_run
@@ -37,6 +36,7 @@ from fedbus.bus.schemas.tokens import new_token
 from tests.broker.gateway import test_visitors
 from tests.chaos.system import chaos_system, events_so_far
 from tests.conftest import wait_for
+from tests.small_data import few_held_out
 from tests.visitors import Visitor, start_visitor_run
 
 site = test_visitors.site
@@ -94,7 +94,7 @@ async def test_an_open_run_with_a_period_replays_after_going_back(site, tmp_path
 
 @pytest.mark.usefixtures("two_kept_rounds")
 async def test_the_kept_rounds_replay_also_without_a_visitor(site, tmp_path):
-    await site.start(2, strategy="fedavgm", sources={"held_out": DEFAULT_HELD_OUT_DATA})
+    await site.start(2, strategy="fedavgm", sources={"held_out": few_held_out()})
     for number in range(1, 5):
         await fill(site, number)
     await site.event(ModelEvaluated, 5)
@@ -140,6 +140,7 @@ async def test_a_helper_restarts_without_old_rounds_and_a_dropped_round_replays(
 
 
 @pytest.mark.usefixtures("two_kept_rounds")
+@pytest.mark.usefixtures("programs_with_fedbus")
 async def test_a_running_system_deletes_only_old_rounds(tmp_path):
     async with chaos_system(tmp_path, variables={"FEDBUS_GATEWAY_HEARTBEAT_S": "60"}) as chaos:
         bus, connection = chaos.bus, chaos.system.connection

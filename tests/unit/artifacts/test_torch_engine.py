@@ -113,8 +113,10 @@ FURTHER = {
     "BERT",
     "frozen ResNet",
     "float16",
+    "clipped and proximal",
+    "signals",
 }
-"""Architectures that only ``make test-full`` builds."""
+"""Architectures and options that only ``make test-full`` builds."""
 
 
 @pytest.fixture(

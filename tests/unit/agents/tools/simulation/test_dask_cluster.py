@@ -27,6 +27,8 @@ from fedbus.bus.errors import FedbusError
 from tests.dask_cluster import DaskCluster, until
 from tests.simulated_code import LOADING, loading, models, softmax
 
+pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):

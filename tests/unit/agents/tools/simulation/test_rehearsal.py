@@ -14,6 +14,7 @@ from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
 from fedbus.bus.errors import FedbusError
 from tests.commands.federation import STUDY, only, patients
 
+pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 SITES = {name: f"{name}.csv" for name in ("oslo", "lyon", "bern")}
 STEP = "def train(parameters, task):\n    return parameters + task.params['step']\n"
 

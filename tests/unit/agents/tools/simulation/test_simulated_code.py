@@ -12,6 +12,8 @@ from fedbus.bus.errors import FedbusError
 from fedbus.events import ModelEvaluated
 from tests.simulated_code import LOADING, loading, models, softmax
 
+pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
+
 
 def test_code_that_loads_its_data_gives_the_models_of_sites_and_replays(tmp_path):
     settings = loading(tmp_path)
