@@ -32,6 +32,9 @@ from tests.matrix import mark_further_cases
 # Several test processes share the CPUs. OpenMP threads that wait by spinning would slow down all of them.
 os.environ["OMP_NUM_THREADS"] = "1"
 
+# The idle threads of each nats-server spin too.
+os.environ["GOMAXPROCS"] = "1"
+
 # torch caches the shapes of results while it exports a model. That pays off only for many equal layers, and makes
 # the builds of the tests' small models a fifth slower.
 os.environ["TORCH_FAKE_TENSOR_DISPATCH_CACHE"] = "0"

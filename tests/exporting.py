@@ -7,6 +7,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from pydantic._internal import _fields
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.exports.exporter import Exporter, exporter, settled
@@ -14,6 +15,10 @@ from fedbus.bus.recording.files import RecordingContent
 
 foreign = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 """Ignores warnings of trackers' own code."""
+
+# For the docstrings of each of wandb's classes, pydantic searches all imported modules. Beside torch and transformers,
+# importing wandb would take 20 seconds. No class of fedbus asks pydantic for its docstrings.
+_fields.extract_docstrings_from_cls = lambda *_, **__: {}
 
 
 def view_of(recording: RecordingContent, run: str, later: timedelta = timedelta()) -> RunView:

@@ -75,6 +75,7 @@ def true_labels(dataset: Path) -> list[int]:
 
 
 @pytest.mark.timeout(360)
+@pytest.mark.usefixtures("programs_with_torch")
 async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(shell: Shell) -> None:
     write_photos(shell.folder / "photos")
     write_classifier(shell.folder / "vit", BELIEVED)

@@ -23,6 +23,7 @@ import sys
 import tempfile
 import threading
 import traceback
+import weakref
 from dataclasses import dataclass
 from types import ModuleType
 from typing import NoReturn
@@ -54,6 +55,9 @@ def main() -> None:
     importlib.import_module(module)
     gc.freeze()
     gc.enable()
+    # The forks need not release what the imports have registered. For torch, that takes a quarter of a second.
+    for finalizer in list(weakref.finalize._registry):
+        finalizer.atexit = False
     # Remove the checkout, which was needed only for the imports above.
     sys.path[:] = [folder for folder in sys.path[:-1] if folder not in _python_path()]
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)

@@ -116,6 +116,7 @@ async def test_an_event_that_cannot_be_read_is_named_and_the_others_are_read(tmp
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.large) for seed in range(1, 4))])
+@pytest.mark.in_ci("0", "1")
 async def test_whichever_byte_of_the_events_is_damaged_verify_says_what_it_cannot_read(
     tmp_path: Path, seed: int
 ) -> None:
@@ -142,6 +143,7 @@ async def test_whichever_byte_of_the_events_is_damaged_verify_says_what_it_canno
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.in_ci("0", "1")
 async def test_whichever_byte_of_an_object_is_damaged_it_is_refused_within_seconds_or_whole(
     tmp_path: Path, seed: int
 ) -> None:

@@ -69,7 +69,9 @@ def test_recurrent_models_train_as_in_torch(name: str, tmp_path: Path) -> None:
 # All layers of MobileNet V2 take minutes while other tests use the cores.
 @pytest.mark.timeout(900)
 def test_models_of_hugging_face_train_as_in_torch(name: str, mode: str, tmp_path: Path) -> None:
-    base = hugging_face(name, tmp_path / "base")
+    # LoRA changes all layers alike, and each layer adds seconds to the build.
+    changes = {"num_hidden_layers": 1} if (name, mode) == ("ViT", "lora:2") else {}
+    base = hugging_face(name, tmp_path / "base", **changes)
     manifest = build_artifacts(base, BuildOptions(mode, engines=(STEP,)), tmp_path / "out", command="test")
     assert manifest.build.max_update_error is not None
     assert manifest.build.max_update_error < EXACT

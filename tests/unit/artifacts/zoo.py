@@ -39,8 +39,8 @@ LANGUAGE_MODELS: dict[str, dict[str, Any]] = {
 }
 
 
-def hugging_face(name: str, folder: Path) -> Buildable:
-    """Save one of the models above with save_pretrained, and load it from there."""
+def hugging_face(name: str, folder: Path, **changes: Any) -> Buildable:
+    """Save one of the models above with save_pretrained, and load it from there. ``changes`` apply to classifiers."""
     torch.manual_seed(0)
     if name in LANGUAGE_MODELS:
         config = getattr(transformers, f"{name}Config")(**LANGUAGE_MODELS[name])
@@ -48,7 +48,7 @@ def hugging_face(name: str, folder: Path) -> Buildable:
         class_name = next(class_name for class_name in class_names if hasattr(transformers, class_name))
         getattr(transformers, class_name)(config).save_pretrained(folder)
         return load_language_model(str(folder), tokens=16)
-    config = getattr(transformers, f"{name}Config")(image_size=32, num_labels=5, **CLASSIFIERS[name])
+    config = getattr(transformers, f"{name}Config")(image_size=32, num_labels=5, **CLASSIFIERS[name] | changes)
     classifier = getattr(transformers, f"{name}ForImageClassification")(config)
     if name.startswith("MobileNet"):
         _as_if_pretrained(classifier)

@@ -200,6 +200,7 @@ def test_fedbus_simulate_takes_a_strategy_class() -> None:
 
 
 @pytest.mark.parametrize("own_data", [False, True])
+@pytest.mark.in_ci("True")
 async def test_a_program_with_an_event_loop_can_record_its_run(tmp_path: Path, own_data: bool) -> None:
     run = fedbus.simulate(train=shifted, own_data=own_data, **SMALL)
     assert len(run.record(tmp_path / "run.jsonl").report().rounds) == 2

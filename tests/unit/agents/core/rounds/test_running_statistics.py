@@ -130,6 +130,7 @@ class Doubling(StoringStrategy):
 
 
 @pytest.mark.parametrize("strategy", ["fedavgm", "fedadam", "fedyogi", "fedadagrad", "anchored", "fednova", Doubling])
+@pytest.mark.in_ci("fedadam", "anchored", "Doubling")
 def test_a_strategy_changes_the_weights_and_only_averages_the_statistics(folder: Path, strategy: Any) -> None:
     train = Torch(folder)
     run = simulate(folder, strategy=strategy, train=train)
@@ -152,6 +153,7 @@ def test_scaffold_has_no_control_variates_for_statistics(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("strategy", ["median", "trimmed-mean", "krum", "multi-krum", "bulyan", "centred-clipping"])
+@pytest.mark.in_ci("median", "centred-clipping")
 def test_a_robust_strategy_keeps_the_statistics_among_the_honest_ones(folder: Path, strategy: str) -> None:
     train, attack = Torch(folder), "noise,users=0.14,strength=100"
     run = simulate(folder, users=7, examples_per_user=10, strategy=strategy, train=train, attack=attack)
