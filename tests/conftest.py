@@ -161,16 +161,22 @@ def _restore_log_level() -> Iterator[None]:
 
 
 @pytest.fixture
-def programs_with_fedbus(monkeypatch: pytest.MonkeyPatch) -> None:
+def programs_with_fedbus(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Let the test's Python programs begin with fedbus imported. ``tests.warm_python`` says when that is wrong."""
-    for name, value in warm_python.variables(warm_python.WITH_FEDBUS).items():
-        monkeypatch.setenv(name, value)
+    _fork_programs(warm_python.WITH_FEDBUS, request, monkeypatch)
 
 
 @pytest.fixture
-def programs_with_torch(monkeypatch: pytest.MonkeyPatch) -> None:
+def programs_with_torch(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Let them also begin with torch and transformers imported."""
-    for name, value in warm_python.variables(warm_python.WITH_TORCH).items():
+    _fork_programs(warm_python.WITH_TORCH, request, monkeypatch)
+
+
+def _fork_programs(imports: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    # `make test-full` has the time to start programs as users do.
+    if request.node.get_closest_marker("full"):
+        return
+    for name, value in warm_python.variables(imports).items():
         monkeypatch.setenv(name, value)
 
 

@@ -28,8 +28,6 @@ QUICK = (
     "tests/broker/bus",
     "tests/broker/gateway/test_client.py",
     "tests/broker/gateway/test_http.py",
-    "tests/broker/gateway/test_tasks.py",
-    "tests/broker/gateway/test_tokens.py",
     "tests/property",
     "tests/replay",
     "tests/unit",
@@ -54,6 +52,16 @@ NOT_QUICK = (
     "tests/unit/agents/tools/sites/test_code_learner.py",
     "tests/unit/agents/tools/sites/test_flower_apps.py",
     "tests/unit/benchmarks",
+    # Each of these files takes ten seconds or more.
+    "tests/unit/agents/core/rounds/test_outliers.py",
+    "tests/unit/agents/labeller/test_openai_requests.py",
+    "tests/unit/agents/tools/sites/test_participant.py",
+    "tests/unit/agents/tools/sites/test_site_data.py",
+    "tests/unit/agents/tools/sites/test_site_guard.py",
+    "tests/unit/agents/tools/sites/test_site_split.py",
+    "tests/unit/data/test_checks.py",
+    "tests/unit/data/test_published_formats.py",
+    "tests/unit/data/test_sources.py",
 )
 """Exceptions within the folders of ``QUICK``."""
 SLOW_MARKS = frozenset({"large", "chaos", "docs", "upgrade", "full"})

@@ -20,11 +20,15 @@ from torch._logging import _internal
 from torch.onnx._internal.exporter._registration import ONNXRegistry
 from torch.onnx._internal.fx.passes import type_promotion
 
+_promote_and_run = type_promotion._TypePromotionInterpreter.run_node
+
 
 def _promote_types(interpreter: type_promotion._TypePromotionInterpreter, node: torch.fx.Node) -> object:
     """Promote the types of an operator as torch does, and return the result that tracing has noted for it."""
-    if node.op != "call_function" or "val" not in node.meta:
-        return torch.fx.Interpreter.run_node(interpreter, node)
+    results = [each.meta.get("val") for each in (node, *node.all_input_nodes)]
+    # torch refuses some models only here, because they compute with a number from ``item()``.
+    if node.op != "call_function" or not all(isinstance(result, torch.Tensor | torch.SymInt) for result in results):
+        return _promote_and_run(interpreter, node)
     if rule := type_promotion.get_type_promotion_rule(node, interpreter.type_promotion_table):
         with interpreter._set_current_node(node):
             interpreter._maybe_promote_node(node, rule)

@@ -121,6 +121,7 @@ async def use_both(school: School, browser: Browser, run: str, package: str, pol
     [pytest.param("/installed", INSTALLED, marks=pytest.mark.large), ("", FROM_GATEWAY)],
     ids=["own", "gateway"],
 )
+@pytest.mark.in_ci("gateway")
 async def test_the_documented_policies_suffice_also_for_threads(
     school: School, chromium: Browser, package: str, policy: str
 ) -> None:

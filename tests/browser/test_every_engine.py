@@ -36,6 +36,8 @@ REDUCED_TOLERANCE = 1e-2
 RATE = 0.1
 IN_CHROMIUM = {"ort-wasm": STEP, "ort-webgpu": STEP, "ort-training": ORT_TRAINING}
 """Browser engines, and the manifest's engine whose files they open."""
+SLOW_ON_GPU = {("image-classification", "ort-webgpu"), ("text", "ort-webgpu")}
+"""Pairs of task type and engine that CI leaves out. An emulated GPU compiles their shaders for up to a minute."""
 BATCHES: dict[str, Any] = {"learning_rate": RATE, "epochs": 2, "select": "all", "batch_size": 4, "augmentations": 0}
 
 
@@ -89,7 +91,7 @@ def natively(case: Case) -> Iterator[tuple[str, list[int], NDArray[np.float32]]]
 
 
 @pytest.mark.large
-@pytest.mark.parametrize("slow", [set(), {("image-classification", "ort-webgpu")}], ids=["all", "quick"])
+@pytest.mark.parametrize("slow", [set(), SLOW_ON_GPU], ids=["all", "quick"])
 @pytest.mark.in_ci("quick")
 async def test_every_engine_does_what_torch_does(
     cases: dict[str, Case],
@@ -98,7 +100,6 @@ async def test_every_engine_does_what_torch_does(
     capsys: pytest.CaptureFixture[str],
     slow: set[tuple[str, str]],
 ) -> None:
-    """An emulated GPU compiles the shaders of a ViT for a minute, so CI leaves out this pair."""
     expected = {kind: by_torch(case) for kind, case in cases.items()}
     assert all(np.linalg.norm(update) > 0 for _, update in expected.values())
     results = [(kind, *result) for kind, case in cases.items() for result in natively(case)]

@@ -119,7 +119,7 @@ async def test_a_tab_and_a_native_client_get_the_model_of_the_simulation(
 
 @pytest.mark.large
 @pytest.mark.parametrize("engine", ["ort-wasm", "ort-webgpu", "ort-training"])
-@pytest.mark.in_ci("ort-wasm", "ort-training")
+@pytest.mark.in_ci("ort-wasm")
 async def test_each_engine_of_the_browser_gets_corrected_parameters(
     chromium_for_engine: Browser, harness_page: Path, engine: str
 ) -> None:

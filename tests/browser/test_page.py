@@ -49,6 +49,7 @@ async def context(chromium: Browser) -> AsyncIterator[BrowserContext]:
 
 
 @pytest.mark.parametrize(("isolation", "threads"), [(True, 2), pytest.param(False, 1, marks=pytest.mark.large)])
+@pytest.mark.in_ci("True-2")
 async def test_a_tab_trains_a_whole_run(system: System, context: BrowserContext, isolation: bool, threads: int) -> None:
     async with (
         system.gateway(isolation=isolation) as url,

@@ -39,9 +39,10 @@ _HALF_WEIGHTS = [20 * _ONES, 20 * _SIGNS, 63 * (_PLACE < 12), 0 * _ONES, *_rando
 WEIGHTS = np.array([sign * column for column in _HALF_WEIGHTS for sign in (1, -1)], np.int64)
 """Columns with the largest length, with the largest values, and random ones."""
 PANEL = (WEIGHTS + 64).astype(np.uint8).reshape(16, 32, 4).transpose(1, 0, 2).tobytes() + np.ones(16, "<f4").tobytes()
+BROWSERS = [pytest.param("chromium", marks=pytest.mark.full), "chromium with the flag", "firefox"]
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="session", params=["chromium", "chromium with the flag", "firefox"])
+@pytest_asyncio.fixture(scope="module", loop_scope="session", params=BROWSERS)
 async def answer(
     request: pytest.FixtureRequest, harness_page: Path, built_once: BuiltOnce, tmp_path_factory: pytest.TempPathFactory
 ) -> dict[str, Any]:

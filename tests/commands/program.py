@@ -7,6 +7,8 @@ import os
 import runpy
 import sys
 
+from tests.warm_python.server import forget_variables
+
 COMMAND = "fedbus.agents.tools.cli"
 WITH_CHILDREN = (["up"], ["demo"], ["client"])
 """First arguments of the commands that start agents or clients."""
@@ -14,6 +16,7 @@ WITH_CHILDREN = (["up"], ["demo"], ["client"])
 if __name__ == "__main__":
     folder, module, *arguments = sys.argv[1:]
     os.chdir(folder)
+    forget_variables()
     if module == COMMAND and arguments[:1] in WITH_CHILDREN:
         from tests.commands.launcher import fork_the_next_server
 

@@ -141,7 +141,11 @@ def _take_over_files(files: list[int], numbers: list[int]) -> None:
 def _take_over_variables(variables: dict[str, str]) -> None:
     os.environ.clear()
     os.environ.update(variables)
-    # These two have read variables of the server.
+    forget_variables()
+
+
+def forget_variables() -> None:
+    """Let the modules of a fork read their variables again. They have those of the process that imported them."""
     tempfile.tempdir = None
     if hub := sys.modules.get("huggingface_hub.constants"):
         importlib.reload(hub)
