@@ -162,7 +162,7 @@ def _restore_log_level() -> Iterator[None]:
 
 @pytest.fixture
 def programs_with_fedbus(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the test's Python programs begin with fedbus imported. ``tests.warm_python`` says when that is wrong."""
+    """Let the test's Python programs begin with fedbus imported. See ``tests.warm_python`` for the limits."""
     _fork_programs(warm_python.WITH_FEDBUS, request, monkeypatch)
 
 

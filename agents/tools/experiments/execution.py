@@ -6,6 +6,7 @@ On this machine, each run has a process of its own, which sends its scores throu
 from __future__ import annotations
 
 import contextlib
+import gc
 import multiprocessing
 import os
 import re
@@ -411,6 +412,8 @@ def _run_child(parent: int, function: Callable[..., None], *arguments: object) -
             time.sleep(PARENT_CHECK_S)
         os._exit(1)
 
+    # The parent's garbage may have native objects with threads. A fork lacks these, and can crash if it frees them.
+    gc.freeze()
     # Ctrl-C reaches all processes of the terminal. The parent ends this one itself.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     threading.Thread(target=end_with_parent, daemon=True).start()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import multiprocessing
 import os
 import warnings
@@ -22,6 +23,7 @@ from fedbus.agents.tools.experiments.execution import (
     runs_that_fit,
     share_of,
     simulate_runs,
+    start_child,
 )
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
@@ -162,3 +164,23 @@ def test_memory_limits_the_runs_at_a_time(tmp_path: Path):
     assert runs_that_fit(1_600_000, 400_000) == 3
     assert runs_that_fit(1_600_000, 9_000_000) == 1
     assert runs_that_fit(None, 1) is None
+
+
+def test_the_process_of_a_run_leaves_the_garbage_of_its_parent_alone() -> None:
+    parent = os.getpid()
+
+    class WithThreads:
+        """Stands for a native object that crashes a fork, which lacks its threads."""
+
+        def __init__(self) -> None:
+            self.cycle = self
+
+        def __del__(self) -> None:
+            if os.getpid() != parent:
+                os._exit(1)
+
+    gc.collect()
+    WithThreads()
+    process = start_child(gc.collect)
+    process.join(60)
+    assert process.exitcode == 0
