@@ -1,6 +1,6 @@
 """Let the engines of one process share onnxruntime's sessions for the same files.
 
-Opening the default model takes a fifth of a second, and the tests open it a thousand times. A session of a training
+Opening the default model takes a fifth of a second, and most tests of runs open it again. A session of a training
 step has no state, because the parameters are its inputs.
 """
 
@@ -16,8 +16,9 @@ from fedbus.artifacts.engines.sessions import InferenceSession, session_options
 from fedbus.artifacts.manifest import WEIGHTS_FILE
 
 MAX_BYTES = 2 << 20
-"""Larger models get sessions of their own. Keeping them would cost much memory."""
+"""Models above this size are not cached, because their sessions need a lot of memory."""
 KEPT = 16
+"""Number of sessions in the cache."""
 
 
 def share() -> None:

@@ -1,8 +1,8 @@
-"""Spare the Python programs that a test starts their imports: two seconds for fedbus, and twelve with torch.
+"""Save the import time of the Python programs that tests start: two seconds for fedbus, and twelve with torch.
 
-One server for all workers of pytest imports the modules. Where ``WARM_PYTHON`` names its socket, each new Python lets
-a fork of the server run its program (``server.py``), and only stands in for it (``stand_in.py``). This also works for
-programs that a shell, ``make`` or fedbus itself starts.
+One server for all workers of pytest imports the modules. If ``WARM_PYTHON`` names its socket, a new Python process asks
+the server to run the program in a fork (``server.py``). The new process only forwards signals and the exit code
+(``stand_in.py``). This also works for programs that a shell, ``make`` or fedbus itself starts.
 
 Tests ask for this with the fixtures ``programs_with_fedbus`` and ``programs_with_torch``. They must not, if they look
 at a program's imports, process id or children, or if it needs a namespace or other packages than this checkout's.
