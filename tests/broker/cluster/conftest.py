@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import pytest
 import pytest_asyncio
@@ -26,8 +27,12 @@ async def clustered(cluster: EmbeddedCluster) -> AsyncIterator[Bus]:
         yield connected
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def torn(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Torn]:
-    """A cluster for one module, whose tests may cut and restore the connections between its brokers."""
-    async with torn_cluster(tmp_path_factory.mktemp("torn")) as found:
+@pytest_asyncio.fixture
+async def torn(tmp_path: Path) -> AsyncIterator[Torn]:
+    """Start a cluster for one test, which may cut and restore the connections between its brokers.
+
+    Tests cannot share it. A broker that returns can win an election some seconds later, and the next test would then
+    take a leader for a follower.
+    """
+    async with torn_cluster(tmp_path) as found:
         yield found

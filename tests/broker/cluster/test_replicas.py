@@ -166,7 +166,6 @@ async def test_a_consumer_that_moves_to_another_broker_brings_every_event(
 
 
 @pytest.mark.large
-@pytest.mark.asyncio(loop_scope="session")  # the loop of the proxies in ``torn``
 @pytest.mark.timeout(120)
 async def test_an_object_that_a_follower_lacks_is_waited_for(torn: Torn) -> None:
     async with apart(torn, OBJECT_STREAM) as (near, far, _):
@@ -179,7 +178,6 @@ async def test_an_object_that_a_follower_lacks_is_waited_for(torn: Torn) -> None
 
 
 @pytest.mark.chaos
-@pytest.mark.asyncio(loop_scope="session")  # the loop of the proxies in ``torn``
 @pytest.mark.timeout(120)
 async def test_an_event_that_a_follower_lacks_is_waited_for(torn: Torn, unique_run: str) -> None:
     event = RoundStarted(run=unique_run, round=1)
@@ -194,16 +192,14 @@ async def test_an_event_that_a_follower_lacks_is_waited_for(torn: Torn, unique_r
 
 
 @pytest.mark.chaos
-@pytest.mark.asyncio(loop_scope="session")  # the loop of the proxies in ``torn``
 @pytest.mark.timeout(120)
 async def test_a_token_whose_end_a_follower_has_not_heard_of_lets_nobody_in(torn: Torn) -> None:
-    async with apart(torn, TOKEN_STREAM) as (near, far, follower):
-        # Both brokers receive the token while the cluster is connected.
-        torn.heal()
-        record = new_token("train")[1]
-        await near.tokens.put(record)
-        await wait_for(far.tokens.all, within_s=30)
-        torn.cut_off(follower)
+    record = new_token("train")[1]
+    async with on_each(torn.cluster) as buses:
+        await buses[0].tokens.put(record)
+        for bus in buses:
+            await wait_for(bus.tokens.all)
+    async with apart(torn, TOKEN_STREAM) as (near, far, _):
         await near.tokens.revoke(record.id)
         reading = asyncio.create_task(far.tokens.all())
         await assert_pending(reading)
@@ -212,7 +208,6 @@ async def test_a_token_whose_end_a_follower_has_not_heard_of_lets_nobody_in(torn
 
 
 @pytest.mark.chaos
-@pytest.mark.asyncio(loop_scope="session")  # the loop of the proxies in ``torn``
 @pytest.mark.timeout(120)
 async def test_a_bus_leaves_a_broker_that_is_cut_off_although_it_answers_other_requests(
     torn: Torn, unique_run: str
@@ -235,7 +230,6 @@ async def test_a_bus_leaves_a_broker_that_is_cut_off_although_it_answers_other_r
 
 
 @pytest.mark.chaos
-@pytest.mark.asyncio(loop_scope="session")  # the loop of the proxies in ``torn``
 @pytest.mark.timeout(240)
 async def test_a_follower_that_has_lost_its_leader_is_not_believed(
     torn: Torn, unique_run: str, monkeypatch: pytest.MonkeyPatch
