@@ -23,6 +23,7 @@ from fedbus.agents.tools.dashboard import data_jobs
 from fedbus.artifacts.engines import why_no_training_build
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
+from fedbus.bus.process import logs
 from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import RecordingContent, load_recording
 from tests import shared_sessions, warm_python
@@ -153,11 +154,18 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 
 @pytest.fixture(autouse=True)
-def _restore_log_level() -> Iterator[None]:
-    """Undo the level of logs that a command has set in this process. Later tests would see more records."""
+def _restore_logging() -> Iterator[None]:
+    """Undo the level and the handler that a command has set in this process.
+
+    Later tests would see more records. Those that expect an empty stderr would also find what asyncio logs whenever
+    the garbage of an earlier test is collected.
+    """
     level = logging.root.level
     yield
     logging.root.setLevel(level)
+    for handler in list(logging.root.handlers):
+        if isinstance(handler, logs._Stderr):
+            logging.root.removeHandler(handler)
 
 
 @pytest.fixture
