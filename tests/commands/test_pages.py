@@ -33,9 +33,8 @@ NEEDED = ("fedbus up --clients native:2", "fedbus up")
 FINISHED = "a finished run, here `shop`"
 """Marks a page that needs a run from earlier."""
 FULL_SIZE = {
-    *(f"docs/{name}.md" for name in ("data", "methods", "models", "privacy", "strategies", "tutorial")),
-    *(f"docs/guides/{name}.md" for name in ("compare", "edge_site", "lab", "lesson")),
-    *(f"docs/guides/{name}.md" for name in ("results", "runs", "simulate", "what_if")),
+    *(f"docs/{name}.md" for name in ("data", "methods", "models", "privacy", "strategies")),
+    *(f"docs/guides/{name}.md" for name in ("compare", "edge_site", "lab", "lesson", "runs", "simulate", "what_if")),
     *(f"docs/examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text", "vit")),
 }
 """Pages that take half a minute or more. Other tests run the same commands with less data."""

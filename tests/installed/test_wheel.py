@@ -109,9 +109,7 @@ def test_the_wheel_contains_the_client_package(environment: Path, tmp_path: Path
 
 
 @pytest.mark.large
-@pytest.mark.full
 def test_npm_installs_the_client_package(environment: Path, tmp_path: Path) -> None:
-    """In CI, npm installs the same archive from a gateway (tests/browser/test_any_page_app.py)."""
     tarball = fedbus(environment, tmp_path, "client-package").strip()
     (tmp_path / "package.json").write_text("{}")
     run(environment, tmp_path, "npm", "install", "--offline", "--no-audit", "--cache", "cache", f"./{tarball}")
@@ -172,11 +170,10 @@ except ImportError:
 
 
 @pytest.mark.large
-@pytest.mark.full
 def test_openai_agents_works_beside_fedbus_in_any_order(
     environment: Path, tmp_path: Path, built_once: BuiltOnce
 ) -> None:
-    """This test downloads openai-agents from PyPI. CI uses packages named ``agents`` that its tests write."""
+    """This test downloads openai-agents from PyPI."""
     python = environment / "python"
     uses_agents = "import agents; assert agents.Agent"
     pip(environment, "--python", python, "install", "openai-agents")

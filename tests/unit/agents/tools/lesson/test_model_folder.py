@@ -82,32 +82,19 @@ def assert_usable(stick: Path, things: int) -> None:
 
 @pytest.mark.large
 @pytest.mark.timeout(600)
-def test_a_prepared_folder_can_be_copied_and_only_its_damaged_part_is_built_again(
-    built_once: BuiltOnce, tmp_path: Path
+@pytest.mark.parametrize("prepared", [(3,), (2, 3, 4, 5)], ids=["three things", "all numbers of things"])
+@pytest.mark.in_ci("three things")
+def test_a_prepared_folder_can_be_copied_and_repaired(
+    built_once: BuiltOnce, tmp_path: Path, prepared: tuple[int, ...]
 ) -> None:
-    def stop_at_the_build(line: str) -> None:
-        if line.startswith("building"):
-            raise InterruptedError(line)
-
-    stick = damaged_stick(built_once, tmp_path, 3)
-    assert_usable(stick, 3)
+    stick = damaged_stick(built_once, tmp_path, *prepared)
     with pytest.raises(ManifestError, match=r"no complete model.*prefix\.onnx"):
         ensure_lesson_artifacts(stick, 5)
-    with only_for(3):
-        prepare(stick, report=pytest.fail)
-    with hub_model(FEW_PHOTOS_MODEL), only_for(3, 5), pytest.raises(InterruptedError, match="for 5 things"):
-        prepare(stick, report=stop_at_the_build)
-
-
-@pytest.mark.large
-@pytest.mark.full
-@pytest.mark.timeout(600)
-def test_a_folder_for_all_numbers_of_things_is_repaired(built_once: BuiltOnce, tmp_path: Path) -> None:
-    stick = damaged_stick(built_once, tmp_path, 2, 3, 4, 5)
+    needed = {*prepared, 5}
     lines: list[str] = []
-    with hub_model(FEW_PHOTOS_MODEL):
+    with hub_model(FEW_PHOTOS_MODEL), only_for(*needed):
         prepare(stick, report=lines.append)
         assert lines[1:] == ["building the model for 5 things"]
         prepare(stick, report=pytest.fail)
-    for things in (2, 3, 4, 5):
+    for things in needed:
         assert_usable(stick, things)
