@@ -16,7 +16,7 @@ from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.image_format import ImageFormat, Resizing
-from fedbus.data.tables.marks import YES
+from fedbus.data.tables.marks import GAPS, NO_CELLS, YES_CELLS
 from fedbus.data.tables.schema import (
     CategoryColumn,
     Column,
@@ -33,9 +33,6 @@ PICTURE = "picture.jpg"
 ROWS = "rows.csv"
 """Name of the file with new rows that the program reads."""
 _EXAMPLE_TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we meet at noon?"]'
-_GAPS = ["", "-", "?", "na", "n/a", "nan", "null"]
-"""Common marks of missing cells. Rare ones would make the program longer."""
-_YES_WORDS = ["1", *sorted(YES)]
 _GROUPS = r"(?:\d\d,)*\d{3}(?!\d)"
 """Matches what follows a separator of thousands, also in Indian numbers such as 1,23,456."""
 _FAR = 20
@@ -306,12 +303,16 @@ def _reading_code(schema: TableSchema, packages: list[str]) -> str:
     """Return a program that reads the rows into `examples`. It handles only the types of columns that the table has."""
     encode = notation = ""
     if _has(schema, CategoryColumn):
-        encode += """
+        encode += r"""
     if column["type"] == "category":
         names = column["categories"]
         if cell not in names:
-            cell = next((name for name in names if name.casefold().rstrip(".") == cell.casefold().rstrip(".")), cell)
-        return [cell == name for name in names] + [cell.lower() not in GAPS and cell not in names]"""
+            key = re.sub(r"^(-?\d+)\.0+$", r"\1", cell).casefold().rstrip(".")  # 2.0 is 2, and Oslo. is oslo
+            cell = next((name for name in names if name.casefold().rstrip(".") == key), cell)
+        is_other = cell.lower() not in GAPS and cell not in names
+        if is_other:
+            warn(f"{column['name']} has the unknown word {cell!r}, which counts as other")
+        return [cell == name for name in names] + [is_other]"""
     if _has(schema, NumberColumn, DateColumn, YesNoColumn):
         encode += """
     if cell.lower() in GAPS:
@@ -319,7 +320,11 @@ def _reading_code(schema: TableSchema, packages: list[str]) -> str:
     if _has(schema, YesNoColumn):
         encode += f"""
     if column["type"] == "yes-no":
-        return [cell.lower() in "{" ".join(_YES_WORDS)}".split()]"""
+        if cell.lower() in "{" ".join(sorted(YES_CELLS))}".split():
+            return [1]
+        if cell.lower() in "{" ".join(sorted(NO_CELLS))}".split():
+            return [0]
+        raise ValueError(cell)"""
     if _has(schema, DateColumn):
         day_first = "" if schema.day_first else ' and "." in cell'
         encode += f"""
@@ -351,22 +356,35 @@ decimal, thousands = sorted("{",." if schema.decimal == "," else ".,"}", key=sig
         print(f"row {{number}}: {{column['name']}} is read as {{value:g}}, far outside {{low:g}} to {{high:g}};",
               f"check its unit, and write {{decimal!r}} as the decimal sign")
     return [value]"""
-    return f"""import csv, json{", re" * _has(schema, NumberColumn)}
+    return f"""import csv, json, re, sys
 import {", ".join(packages)}
 
-GAPS = {_GAPS}
+GAPS = {sorted(GAPS)}
+
+def warn(problem):
+    print(f"row {{number}}: {{problem}}", file=sys.stderr)
 
 def encode(column, cell):{encode}
+
+def read(column, cell):
+    try:
+        return encode(column, cell.strip())
+    except ValueError:
+        warn(f"{{column['name']}} has the unreadable cell {{cell!r}}, which counts as empty")
+        return [column["gap"]]
 
 with open("{SCHEMA_NAME}", encoding="utf-8") as file:
     columns = json.load(file)["columns"]
 with open("{ROWS}", encoding="utf-8-sig", newline="") as file:
     separator = max(",;\\t", key=file.readline().count)
     file.seek(0)
-    rows = list(csv.DictReader(file, delimiter=separator)){notation}
+    rows = list(csv.DictReader(file, delimiter=separator, restval=""))
+for column in columns:
+    if rows and column["name"] not in rows[0]:
+        sys.exit(f"{ROWS} needs the column {{column['name']!r}}; it has {{list(rows[0])}}"){notation}
 examples = []
 for number, row in enumerate(rows, 2):
-    values = {{column["name"]: encode(column, row[column["name"]].strip()) for column in columns}}
+    values = {{column["name"]: read(column, row[column["name"]]) for column in columns}}
     missing = [name for name, encoded in values.items() if None in encoded]
     if missing:
         print(f"row {{number}} is left out: no value in the column {{missing[0]}}")

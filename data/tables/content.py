@@ -14,7 +14,7 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.tables.marks import NO, NONE, YES
+from fedbus.data.tables.marks import NO, NO_CELLS, NONE, YES, YES_CELLS
 from fedbus.data.tables.notation import Notation, days_in, is_code, numbers_in, without_unit
 from fedbus.data.tables.table import Cells, Table, distinct_cells
 
@@ -199,7 +199,9 @@ class Contents(Mapping[str, Content]):
 
 def _yes_or_no(value: Any) -> float:
     word = str(value).lower()
-    return 1 if word in YES or word in ("1", "1.0") else 0 if word in NO or word in ("0", "0.0") else np.nan
+    if word in YES_CELLS:
+        return 1
+    return 0 if word in NO_CELLS else np.nan
 
 
 def why_useless(name: str, content: Content) -> str:

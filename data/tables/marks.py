@@ -23,6 +23,9 @@ NONE = _words("none nil k.a. missing unknown")
 YES = _words("yes true y t ja j wahr oui vrai sí si sì sim verdadero tak ano")
 NO = _words("no false n f nein nei nej nee falsch non faux não nao falso nie ne")
 """Words for yes and no, in lower case."""
+YES_CELLS = YES | {"1", "1.0"}
+NO_CELLS = NO | {"0", "0.0"}
+"""All cells that a column of yes and no accepts. pandas writes 1.0 and 0.0 if the column has gaps."""
 
 
 def is_gap(cell: str) -> bool:

@@ -27,7 +27,16 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.data.dataset import SCHEMA_NAME, load_dataset
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSchema
+from fedbus.data.tables.schema import (
+    CategoryColumn,
+    ClassLabel,
+    Column,
+    DateColumn,
+    NumberColumn,
+    Scaling,
+    TableSchema,
+    YesNoColumn,
+)
 
 CLASSES = ("no", "yes")
 GERMAN = (
@@ -177,7 +186,33 @@ def test_the_program_warns_of_a_number_far_outside_its_range(
     ]
 
 
-def numbers_read(column: NumberColumn, decimal: str, cells: list[str]) -> list[float]:
+@pytest.mark.parametrize(
+    ("column", "cells", "numbers"),
+    [
+        (YesNoColumn(name="radius", gap=0.5), ["Yes", "1.0", "0.0", "nein", "#N/A", "yse"], [1, 1, 0, 0, 0.5, 0.5]),
+        (CategoryColumn(name="radius", categories=("2", "3")), ["2", "2.0", "3", "#N/A", "23"], [1, 1, 0, 0, 0]),
+        (NumberColumn(name="radius", low=0, high=9, gap=4), ["1", "#DIV/0!", "tbd"], [1, 4, 4]),
+        (DateColumn(name="radius", first="2024-01-01", gap=4), ["2024-01-03", "NaT", "soon"], [2, 4, 4]),
+    ],
+    ids=["yes-no", "category", "number", "date"],
+)
+def test_the_program_reads_other_spellings_and_names_a_cell_that_it_cannot_read(
+    column, cells, numbers, tmp_path, monkeypatch, capsys
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert numbers_read(column, ".", cells) == numbers
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert warning.startswith(f"row {len(cells) + 1}: radius has")
+    assert repr(cells[-1]) in warning
+
+
+def test_the_program_names_a_missing_column(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(SystemExit, match=r"needs the column 'age'; it has \['radius', 'seen'\]"):
+        numbers_read(NumberColumn(name="age", low=0, high=9), ".", ["1"])
+
+
+def numbers_read(column: Column, decimal: str, cells: list[str]) -> list[float]:
     """Run the program for one column in the current folder, and return the numbers that it reads."""
     schema = TableSchema(columns=(column,), label=ClassLabel(name="ill", classes=CLASSES), decimal=decimal)
     spec = VectorSpec(architecture="Linear", values=1, classes=CLASSES, parameters_total=1, licence="MIT")
