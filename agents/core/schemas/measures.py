@@ -17,6 +17,8 @@ NAME_PATTERN = r"^[A-Za-z][A-Za-z0-9 _./@-]{0,63}$"
 """The names of the means that own code returns."""
 _NAMED = "metrics."
 """Start of the key of such a mean."""
+_SMALLEST_DECIMAL = 0.001
+"""Three decimals cannot show a smaller mean. The privacy parameter δ = 1e-5 would read as 0, which promises more."""
 
 
 class Counts(NamedTuple):
@@ -71,6 +73,8 @@ class Measure:
             return missing
         if self.unit == "label":
             return f"{float(f'{value:.3g}'):.15g}"
+        if self.key.startswith(_NAMED) and 0 < abs(value) < _SMALLEST_DECIMAL:
+            return f"{value:.3g}"
         return f"{value:.1%}" if self.is_percentage else f"{value:.3f}"
 
     def change(self, difference: float) -> str:

@@ -36,6 +36,15 @@ export interface Metric {
 
 const plain: Metric['text'] = (value) => (value === null ? NONE : value.toFixed(3));
 
+/** Three decimals cannot show a smaller mean. The privacy parameter δ = 1e-5 would read as 0, which promises more. */
+const SMALLEST_DECIMAL = 0.001;
+
+/** Format a mean that own code returns, whose scale is unknown. */
+function namedMean(value: number | null): string {
+  if (!value || Math.abs(value) >= SMALLEST_DECIMAL) return plain(value);
+  return value.toExponential(2);
+}
+
 /** Return the name and the formats of a declared measure. */
 function formatted({ name, unit, is_more_better }: (typeof MEASURES)[keyof typeof MEASURES]): Metric {
   const isPercentage = unit === 'percent';
@@ -59,7 +68,8 @@ export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 
 export function metricBy(criterion: string, kind: string): Metric {
   if (isNamed(criterion)) {
     const isMore = isMoreBetter(criterion);
-    return { ...formatted(MEASURES.loss), name: classOf(criterion), isLessBetter: isMore === null ? null : !isMore };
+    const isLessBetter = isMore === null ? null : !isMore;
+    return { ...formatted(MEASURES.loss), name: classOf(criterion), isLessBetter, text: namedMean };
   }
   if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
   const [metric, name] = [formatted(MEASURES[keyOf(criterion)]), classOf(criterion)];

@@ -44,3 +44,8 @@ test('runs with different metrics share an axis without a unit', () => {
   expect(sharedText(['regression'])(0.742)).toBe('0.742');
   expect(sharedText(['image-classification', 'regression'])(0.742)).toBe('0.742');
 });
+
+test('a tiny mean of own code does not read as zero', () => {
+  const delta = metricBy('min:target_delta', 'vectors');
+  expect([1e-5, 0, 0.25, null].map((value) => delta.text(value))).toEqual(['1.00e-5', '0.000', '0.250', '–']);
+});

@@ -10,7 +10,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.schemas.measures import ACCURACY, named_measure
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.experiments.comparison import MethodComparison
@@ -165,3 +165,8 @@ def test_metrics_that_the_runs_lack_are_refused_before_the_start():
 def test_a_dimension_can_have_the_name_of_a_score():
     frame = as_frame(results([0.25], grid={"loss": [{"name": "focal"}]}).curve_table())
     assert frame[["grid.loss", "round", "megabytes", "loss"]].iloc[-1].tolist() == ["focal", 3, 7.5, 0.75]
+
+
+def test_a_tiny_mean_of_own_code_does_not_read_as_zero() -> None:
+    delta = named_measure("target_delta")
+    assert [delta.text(value) for value in (1e-5, -2.5e-4, 0, 0.25)] == ["1e-05", "-0.00025", "0.000", "0.250"]
