@@ -1,12 +1,21 @@
-"""Follow and verify live runs from which a site is absent."""
+"""Follow and verify live runs at sites, and read what they leave there."""
 
 from __future__ import annotations
 
+import numpy as np
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished
 from tests.commands.conftest import Shell
-from tests.commands.federation import Federation
+from tests.commands.federation import STUDY, Federation
+
+ONLY_LYON_COUNTS_ROUNDS = """
+without_state = train
+
+def train(parameters, task):
+    before = np.zeros(1, "float32") if task.state is None else task.state
+    return without_state(parameters, task), before + 1 if task.user == "lyon" else None
+"""
 
 
 @pytest.mark.large
@@ -36,3 +45,21 @@ async def test_a_run_names_its_absent_site_and_the_way_on(shell: Shell) -> None:
     assert "the sites' own code, masked" in await shell.run("run", "show", "excuses")
     async with federation.http((await shell.run("token", "create", "--role", "admin")).split()[0]) as http:
         assert "stay at its sites" in (await http.get("/runs/new?like=excuses")).text
+
+
+async def test_a_site_keeps_the_last_state_of_its_code_beside_the_model(shell: Shell) -> None:
+    federation = await Federation.of(shell, "lyon", "oslo")
+    (shell.folder / "study.py").write_text(STUDY + ONLY_LYON_COUNTS_ROUNDS)
+    await federation.join_all("--code", "study.py")
+    await federation.start("heart", "--code", "study.py", "--rounds", "3", "--skip-alone")
+    for site in federation.sites.values():
+        await site.says("the model of round 3 is in")
+
+    lyon = shell.folder / "lyon" / "heart"
+    assert np.fromfile(lyon / "state.bin", "float32").tolist() == [3]
+    assert (lyon / "state.bin").stat().st_mode & 0o077 == 0
+    assert "state.bin" in (lyon / "model" / "README.md").read_text()
+
+    oslo = shell.folder / "oslo" / "heart"
+    assert not (oslo / "state.bin").exists()
+    assert "state.bin" not in (oslo / "model" / "README.md").read_text()

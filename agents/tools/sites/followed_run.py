@@ -164,7 +164,7 @@ class FollowedRun:
     async def _finish(self, participant: Participant, finished: RunFinished) -> None:
         log.info("%s: %s", self._run, ": ".join(filter(None, (finished.status, finished.reason))))
         if finished.rounds:
-            export = partial(export_models, self.feed.events, participant.run, participant.learner)
+            export = partial(export_models, self.feed.events, participant)
             for number, out in (await self._in_thread("the export", export)).items():
                 log.info("%s: the model of round %d is in %s", self._run, number, out)
         shutil.rmtree(self._work)

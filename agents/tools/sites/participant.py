@@ -65,6 +65,10 @@ class Participant:
         """Return the values of a model, without reading them into memory."""
         return np.memmap(self.run.file_of(model), "<f4", "r")
 
+    def state_after(self, number: int) -> bytes | None:
+        """Return the state that the site had after a recent round, or None if it had none."""
+        return self._states.newest(number)
+
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
         """Train a task. The metrics have no loss, because that of a step describes only a few examples."""
         began = time.monotonic()
@@ -136,7 +140,7 @@ class Participant:
         return full
 
     def _held_out_sums(self, number: int, model: Ref, check: Callable[[], None]) -> UserSums | Problem:
-        task = replace(self._own_task(number, model, check), state=self._states.newest(number))
+        task = replace(self._own_task(number, model, check), state=self.state_after(number))
         try:
             return self.learner.evaluate(self.parameters(model), task)
         except SiteProblemError as error:
