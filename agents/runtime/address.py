@@ -101,4 +101,7 @@ def certificate_problem(error: BaseException | None) -> str:
 
 def why_unreachable(error: Exception) -> str:
     """Return the reason of a failed connection, without a token that a URL in the text may contain."""
+    # OpenSSL gives this reason for an answer in plain text. HTTP clients keep it only in their message.
+    if "WRONG_VERSION_NUMBER" in str(error):
+        return "it answers without TLS: check the port, or use http:// if the gateway runs on this machine"
     return certificate_problem(error) or without_login(str(error)) or type(error).__name__

@@ -36,7 +36,7 @@ from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, one_line
 
 log = logging.getLogger(__name__)
-_OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count)[a-z]")
+_OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow)[a-z]")
 """Finds advice of the readers that only `fedbus data prepare` can follow."""
 _PLAIN_HINT = "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31"
 

@@ -155,6 +155,16 @@ async def test_over_tls_a_client_trains_and_trusts_only_its_authority(
         Address("https://127.0.0.1:1", "", tmp_path / "nowhere.pem").tls()
 
 
+async def test_https_to_a_gateway_without_tls_is_explained(
+    bus: Bus, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with serving(bus, tmp_path, join_token=JOIN) as gateway:
+        address = Address(gateway.url.replace("http:", "https:"), JOIN)
+        async with background(Client(address, "native", ScriptedTrainer()).run()):
+            await wait_for(lambda: "trying again" in caplog.text)
+    assert "it answers without TLS" in caplog.text
+
+
 async def test_a_refused_certificate_is_reported_with_what_to_change(
     bus: Bus, tmp_path: Path, authority: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

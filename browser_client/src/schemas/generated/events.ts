@@ -49,7 +49,7 @@ export const PROBLEMS = {
   away: 'it is not connected',
   revoked: 'its invitation is revoked',
   kept: 'it keeps its scores to itself',
-  too_few: 'it has too few held-out examples to share scores',
+  too_few: 'it has too few held-out examples to share scores, or its own code reports too few',
   no_evaluate: 'its code has no function evaluate',
 };
 /** Why a real user's scores may mean little. */

@@ -126,8 +126,9 @@ def test_ids_and_free_text_need_the_consent_of_the_site(name: str, schema: dict)
 def test_an_allowed_column_is_summarised_and_must_exist() -> None:
     lyon = site("lyon", patients().assign(ward_id=[1, 2] * 100), allowed=("ward_id",))
     assert json.loads(summary_of(lyon))["columns"][-1]["type"] == "number"
-    with pytest.raises(SiteProblemError, match="no column 'wardid'"):
+    with pytest.raises(SiteProblemError, match="no column 'wardid'") as refusal:
         summary_of(replace(lyon, allowed=("wardid",)))
+    assert refusal.value.hint == "did you mean --allow 'ward_id'?"
 
 
 def with_rare(usual: list, *rare: object) -> list:
