@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import hashlib
+import re
+import subprocess
 from pathlib import Path
 
 import numpy as np
@@ -12,6 +14,7 @@ import fedbus
 from benchmarks.peers.environments import PEERS
 from fedbus.agents.runtime.own_code.model import code_digest
 from fedbus.agents.tools.cli.site_join import read_node_config
+from fedbus.agents.tools.sites.export import STATE_FILE
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from tests.own_code import opened, python_from_pypi, python_with, task
 from tests.simulated_code import models
@@ -96,6 +99,18 @@ def test_both_kinds_of_apps_train_evaluate_and_keep_their_state(python, tmp_path
             assert [learner.train(base, task(state=state)).delta[2] for state in (first.state, None)] == [2, 1]
             (part,) = learner.evaluate(base, task()).parts
             assert (part.examples, part.means) == (25, {"loss": 2, "accuracy": 0.75, "dice": 0.5, **lists})
+
+
+@pytest.mark.large
+def test_the_program_of_the_guide_reads_the_state_of_an_app(python, tmp_path, pytestconfig):
+    setup = SiteSetup(tmp_path, code=app_in(tmp_path, MESSAGES), python=python)
+    with opened(setup, initial=tmp_path / "first.npz", params={"lr": 0.5}) as (learner, base):
+        (tmp_path / STATE_FILE).write_bytes(learner.train(base, task()).state)
+
+    guide = (pytestconfig.rootpath / "docs" / "guides" / "own_code.md").read_text()
+    (program,) = [block for block in re.findall(r"(?s)```python\n(.*?)```", guide) if STATE_FILE in block]
+    printed = subprocess.check_output([python, "-c", f"{program}print(state['seen']['tasks'])"], cwd=tmp_path)
+    assert printed == b"1\n"
 
 
 @pytest.mark.large
