@@ -378,12 +378,18 @@ with open("{SCHEMA_NAME}", encoding="utf-8") as file:
 with open("{ROWS}", encoding="utf-8-sig", newline="") as file:
     separator = max(",;\\t", key=file.readline().count)
     file.seek(0)
-    rows = list(csv.DictReader(file, delimiter=separator, restval=""))
-for column in columns:
-    if rows and column["name"] not in rows[0]:
-        sys.exit(f"{ROWS} needs the column {{column['name']!r}}; it has {{list(rows[0])}}"){notation}
+    reader = csv.DictReader(file, delimiter=separator, restval="")
+    needed = [column["name"] for column in columns]
+    reader.fieldnames = [name if name in needed else name.strip() for name in reader.fieldnames or []]
+    rows = list(reader)
+for name in needed:
+    if rows and name not in reader.fieldnames:
+        sys.exit(f"{ROWS} needs the column {{name!r}}; it has {{reader.fieldnames}}"){notation}
 examples = []
 for number, row in enumerate(rows, 2):
+    if all(row[name].strip().lower() in GAPS for name in reader.fieldnames):
+        print(f"row {{number}} is left out: it is empty")
+        continue
     values = {{column["name"]: read(column, row[column["name"]]) for column in columns}}
     missing = [name for name, encoded in values.items() if None in encoded]
     if missing:

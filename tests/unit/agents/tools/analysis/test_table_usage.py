@@ -212,13 +212,25 @@ def test_the_program_names_a_missing_column(tmp_path, monkeypatch) -> None:
         numbers_read(NumberColumn(name="age", low=0, high=9), ".", ["1"])
 
 
+def test_the_program_predicts_nothing_for_empty_rows_and_ignores_spaces_in_the_header(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    column = NumberColumn(name="radius", low=0, high=9, gap=4)
+    assert numbers_in("id, radius \n-,-\na, 1\n  \nb,\n,\n", column, ".") == [1, 4]
+    assert re.findall(r"row (\d) is left out: it is empty", capsys.readouterr().out) == ["2", "4", "6"]
+
+
 def numbers_read(column: Column, decimal: str, cells: list[str]) -> list[float]:
+    """Return the numbers that the program reads from these cells of the column ``radius``."""
+    return numbers_in("radius;seen\n" + "".join(f"{cell};1.2.2024\n" for cell in cells), column, decimal)
+
+
+def numbers_in(table: str, column: Column, decimal: str) -> list[float]:
     """Run the program for one column in the current folder, and return the numbers that it reads."""
     schema = TableSchema(columns=(column,), label=ClassLabel(name="ill", classes=CLASSES), decimal=decimal)
     spec = VectorSpec(architecture="Linear", values=1, classes=CLASSES, parameters_total=1, licence="MIT")
     manifest = load_manifest(DEFAULT_ARTIFACTS, verify=False).model_copy(update={"model": spec})
     Path(SCHEMA_NAME).write_text(schema.model_dump_json())
-    Path(ROWS).write_text("radius;seen\n" + "".join(f"{cell};1.2.2024\n" for cell in cells))
+    Path(ROWS).write_text(table)
     (program,) = re.findall(r"(?s)```python\n(.*?)```", usage_section(manifest, pretrained=False, table=schema))
     exec(program, names := {})
     return names["examples"][:, 0].tolist()
