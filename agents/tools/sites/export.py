@@ -49,8 +49,8 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     if found.best and found.best.round:
         outs.setdefault(found.best.round, folder / "best")
     # A state can be a part of the model, like the batch norms of FedBN. The site deletes ``run.folder`` after this.
-    state = participant.state_after(last)
-    if state and started.config.code_digest:
+    state = participant.state_after(last) if started.config.code_digest else None
+    if state:
         with replacing(folder / STATE_FILE, mode=0o600) as file:
             file.write(state)
         log.info("%s: the state of round %d is in %s", started.run, last, folder / STATE_FILE)

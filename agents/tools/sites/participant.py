@@ -75,7 +75,7 @@ class Participant:
         base = self.parameters(spec.base_model)
         self._forget_from(task.round)
         # Only a control variate goes to the server, whose strategy needs it.
-        state = self.run.file_of(task.state).read_bytes() if task.state else self._states.newest(task.round - 1)
+        state = self.run.file_of(task.state).read_bytes() if task.state else self.state_after(task.round - 1)
         control = self.parameters(spec.control)[: len(base)] if spec.control else None
         fetched = time.monotonic()
         trained = self.learner.train(base, LocalTask(spec, task.seed, check, state, control))

@@ -39,7 +39,7 @@ const plain: Metric['text'] = (value) => (value === null ? NONE : value.toFixed(
 /** Three decimals cannot show a smaller mean. The privacy parameter δ = 1e-5 would read as 0, which promises more. */
 const SMALLEST_DECIMAL = 0.001;
 
-/** Format a mean that own code returns, whose scale is unknown. */
+/** Format a custom metric with three decimals, or in scientific notation if it is tiny. */
 function namedMean(value: number | null): string {
   if (!value || Math.abs(value) >= SMALLEST_DECIMAL) return plain(value);
   return value.toExponential(2);
