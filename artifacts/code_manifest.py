@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import MAX_NAME_LENGTH, ArtifactFile, ArtifactManifest, TrainableTensor
 from fedbus.artifacts.model_specs import ManifestPart
 from fedbus.artifacts.task_type_names import OWN_CODE
@@ -28,6 +29,11 @@ class CodeManifest(ManifestPart):
     files: dict[str, ArtifactFile]
 
 
-def parse_manifest(kind: str, content: bytes) -> ArtifactManifest | CodeManifest:
-    """Return the manifest of a run with this task type. Raise ValidationError if it is malformed."""
+AnyManifest = ArtifactManifest | CodeManifest | FitManifest
+
+
+def parse_manifest(kind: str, content: bytes, fit: str | None = None) -> AnyManifest:
+    """Return the manifest of a run with this task type and fit. Raise ValidationError if it is malformed."""
+    if fit:
+        return FitManifest.model_validate_json(content)
     return (CodeManifest if kind == OWN_CODE else ArtifactManifest).model_validate_json(content)

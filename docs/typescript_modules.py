@@ -31,6 +31,7 @@ from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
 from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, SiteState
@@ -203,7 +204,7 @@ MODULES = {
             "FEW_CLASS_EXAMPLES": ("Fewer examples say little about a class.", FEW_CLASS_EXAMPLES),
             "HIDDEN_GAP": ("An accuracy this much above the mean recall hides classes that fail.", HIDDEN_GAP),
         },
-        reads=[EvaluationDetails, UserSummary, SweepState],
+        reads=[EvaluationDetails, FitResult, UserSummary, SweepState],
     ),
     "gateway": Module(
         "The gateway's runs and sites, the fields of its form for a new run, and what it accepts from clients.",

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import SITE_SOURCES
 from fedbus.agents.core.strategies.registry import name_of
@@ -156,4 +157,6 @@ def _is_pretrained(model: Path, data: str | Path | None) -> bool:
     """Return whether ``model`` names a model to build. Without raw data, it has to look like ``OWNER/NAME``."""
     if (artifacts_folder(model) / MANIFEST_NAME).is_file():
         return False
+    if str(model) in FITS:
+        return True
     return (data is not None and is_raw(Path(data))) or (len(model.parts) == 2 and not model.parent.exists())

@@ -25,6 +25,7 @@ from fedbus.agents.core.schemas.events import (
     HelperJoined,
     MasksSummed,
     RoundClosed,
+    RoundPlanned,
     RunFinished,
     RunStarted,
     SealsChecked,
@@ -141,7 +142,7 @@ class HelperPaths:
         empty = reference_to("0" * 64, 0, DEFAULT_TYPE)
         summed = _validated({**request.query_params, "helper": request.path_params["helper"], "sum": empty})
         started, closing = await self._open_run(summed.run, summed.helper), await self._closing(summed)
-        size = encoded_size(started.config.encoding, started.base_model.size // 4)
+        size = encoded_size(started.config.encoding, await self._values(started, summed.round))
         total = await read_bytes(request, DEFAULT_TYPE, size)
         if len(total) != size:
             raise HelperMessageError(f"a sum of this run has {size} bytes, not {len(total)}")
@@ -159,6 +160,13 @@ class HelperPaths:
         if await self._bus.find(filter_of(RunFinished, run=run)) is not None:
             raise HelperMessageError(f"the run {run} is over")
         return started
+
+    async def _values(self, started: RunStarted, number: int) -> int:
+        """Return the number of values in each update of a round. That of a fit changes between rounds."""
+        plan = await self._bus.find(filter_of(RoundPlanned, run=started.run, round=str(number)))
+        if plan and isinstance(plan.event.data, RoundPlanned):
+            return plan.event.data.values
+        return started.base_model.size // 4
 
     async def _closing(self, answer: SealsChecked | MasksSummed) -> Event:
         """Return the ``round.closed`` of the answer's round."""

@@ -100,7 +100,7 @@ class ObjectsByRun:
             case TaskAssigned():
                 return [data.shard, data.spec]
             case ModelPublished():
-                return [data.model]
+                return [data.model, data.fit.result if data.fit else None]
             case ModelEvaluated():
                 return [data.details]
         return []

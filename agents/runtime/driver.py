@@ -22,6 +22,7 @@ from uuid import uuid4
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation, RoundError
 from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, ReadDataset, RunState, task_spec
@@ -29,6 +30,7 @@ from fedbus.agents.core.rounds.server_update import NewArray, in_memory
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
+from fedbus.agents.core.schemas.fits import FitProgress, FitResult
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
@@ -105,6 +107,10 @@ class Driver(ABC):
             ObjectMissingError, ObjectCorruptError: a subclass has found that the round's base model is lost.
         """
         return await put_document(self.objects, spec)
+
+    async def store_result(self, result: FitResult) -> Ref:
+        """Store the result of a fit."""
+        return await put_document(self.objects, result)
 
     async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
         """Store a model or a server state."""
@@ -233,8 +239,12 @@ class Driver(ABC):
                 model = await self.store_array(made.model, model.media_type)
                 self.reached("aggregator.model_put")
                 state = None if made.server_state is None else await self.store_array(made.server_state, DEFAULT_TYPE)
+        fit = await self._store_progress(made.solved) if made and made.solved else None
         self.reached("aggregator.state_put")
-        return aggregation.published(model, state, made.negative_variances if made else 0)
+        return aggregation.published(model, state, made.negative_variances if made else 0, fit)
+
+    async def _store_progress(self, solved: Solved) -> FitProgress:
+        return FitProgress(sums=solved.sums, result=await self.store_result(solved.result) if solved.result else None)
 
     def _fail(self, aggregation: RoundAggregation, error: RoundError) -> None:
         self.report(aggregation, error)

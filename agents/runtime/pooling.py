@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from fedbus.agents.core.fits.calibration import pooled_calibration
 from fedbus.agents.core.learning.score_sums import PooledSums, with_training
 from fedbus.agents.core.learning.scores import MAX_RANGES, details_of, evaluation_of
 from fedbus.agents.core.learning.task_types import traits_of
@@ -52,8 +53,10 @@ async def pooled_evaluation(
     if (before := base.scores()) and (after := updated.scores()):
         details = await put_document(objects, details_of(classes, before, after))
         event = evaluation_of(run, number, model, before, after, details, best_by=config.best_by, classes=classes)
-        return event.model_copy(update={"users": users, "updated": with_training(event.updated, updated.training)})
-    return evaluation_of_means(started, number, model, base, updated, users)
+        event = event.model_copy(update={"users": users, "updated": with_training(event.updated, updated.training)})
+    else:
+        event = evaluation_of_means(started, number, model, base, updated, users)
+    return event.model_copy(update={"calibration": pooled_calibration(updated.calibration)}) if config.fit else event
 
 
 def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:

@@ -75,8 +75,8 @@ def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> s
 
     Without an ONNX file, there is only the program that reads rows.
     """
-    if table is not None and _has_plain_cells(table):
-        return _table_usage(table, _output_code(model, file) if file else "")
+    if table is not None and has_plain_cells(table):
+        return table_usage(table, _output_code(model, file) if file else "")
     if not file:
         return ""
     content = "token ids" if isinstance(model, TextSpec) else "values"
@@ -273,18 +273,19 @@ print([encoder.config.id2label[at] for at in logits.argmax(1).tolist()])
 ```"""
 
 
-def _has_plain_cells(schema: TableSchema) -> bool:
+def has_plain_cells(schema: TableSchema) -> bool:
     """Return whether a CSV file can have the columns. It cannot if a cell has several numbers, as in NPZ files."""
     return all(column.width == 1 for column in schema.columns if isinstance(column, NumberColumn))
 
 
-def _table_usage(schema: TableSchema, output: str) -> str:
+def table_usage(schema: TableSchema, output: str, *, keeps_gaps: bool = False) -> str:
     """Return Markdown with an example of a CSV file, and with a program that prints the predictions for its rows.
 
     Args:
         schema: the schema of the training data. The program applies it as `fedbus data prepare` does.
         output: the end of the program. It computes and prints the predictions for `examples`, float32 [n, values].
             It is empty without an ONNX file.
+        keeps_gaps: whether a missing number becomes NaN, instead of the schema's value for gaps.
     """
     packages = ["numpy", *(["onnxruntime"] if output else []), *(["pandas"] if _has(schema, DateColumn) else [])]
     result = "prints the predictions" if output else "makes the array `examples`, which is not standardised yet"
@@ -296,12 +297,15 @@ Save new rows as `{ROWS}`, with the columns of the original table in any order:
 
 This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {" and ".join(packages)}:
 
-{_fenced("python", f"{_reading_code(schema, packages)}{output}")}"""
+{_fenced("python", f"{_reading_code(schema, packages, keeps_gaps=keeps_gaps)}{output}")}"""
 
 
-def _reading_code(schema: TableSchema, packages: list[str]) -> str:
+def _reading_code(schema: TableSchema, packages: list[str], *, keeps_gaps: bool) -> str:
     """Return a program that reads the rows into `examples`. It handles only the types of columns that the table has."""
     encode = notation = ""
+    columns = 'json.load(file)["columns"]'
+    if keeps_gaps:
+        columns = f"[dict(column, gap=numpy.nan) for column in {columns}]"
     if _has(schema, CategoryColumn):
         encode += r"""
     if column["type"] == "category":
@@ -374,7 +378,7 @@ def read(column, cell):
         return [column["gap"]]
 
 with open("{SCHEMA_NAME}", encoding="utf-8") as file:
-    columns = json.load(file)["columns"]
+    columns = {columns}
 with open("{ROWS}", encoding="utf-8-sig", newline="") as file:
     separator = max(",;\\t", key=file.readline().count)
     file.seek(0)
@@ -385,7 +389,7 @@ with open("{ROWS}", encoding="utf-8-sig", newline="") as file:
 for name in needed:
     if rows and name not in reader.fieldnames:
         sys.exit(f"{ROWS} needs the column {{name!r}}; it has {{reader.fieldnames}}"){notation}
-examples = []
+examples, row_numbers = [], []
 for number, row in enumerate(rows, 2):
     if all(row[name].strip().lower() in GAPS for name in reader.fieldnames):
         print(f"row {{number}} is left out: it is empty")
@@ -395,6 +399,7 @@ for number, row in enumerate(rows, 2):
     if missing:
         print(f"row {{number}} is left out: no value in the column {{missing[0]}}")
     else:
+        row_numbers.append(number)
         examples.append([value for encoded in values.values() for value in encoded])
 examples = numpy.array(examples, "float32").reshape(-1, {len(schema.value_names)})
 """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from statistics import mode
 
 import numpy as np
@@ -52,6 +52,38 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
         )
     _report_classes(columns, owners, conflict)
     return ClassLabel(name=name, classes=sorted_names(owners))
+
+
+def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> QuantityLabel:
+    """Return the label of survival times. Raise PreparationError unless the sites have numbers that can be times."""
+    if differing := difference({site: column for site, column in columns.items() if _has_values(column)}):
+        raise _disagreement(f"the time {name} has {differing}")
+    numbers = {site: column for site, column in columns.items() if _has_numbers(column)}
+    mean, deviation = moments(column.sums[0] for column in numbers.values())
+    if mean <= 0 or not deviation:
+        raise PreparationError(
+            f"the time {name} has {'negative numbers' if mean < 0 else 'no numbers that differ'}",
+            hint="name a --label with the time from the start of follow-up to the event or to its end, such as days",
+        )
+    label = _quantity(name, in_usual_unit(name, numbers, conflict), mode(column.unit for column in numbers.values()))
+    return label.model_copy(update={"event": event})
+
+
+def check_events(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> None:
+    """Raise PreparationError unless a column says yes or no at all sites, and yes at some."""
+    hint = f"write 1 or yes for an event, and 0 or no for a censored row; {REPAIR}"
+    having = []
+    for site, column in columns.items():
+        words = {word.lower() for word in column.frequent or ()}
+        if column.frequent is None or not words <= YES | NO | {"0", "1"}:
+            values = listed(map(quoted, sorted(column.frequent or ()))) or "many values"
+            raise PreparationError(f"the event {name} has {values} at {site}", hint=hint)
+        if words & (YES | {"1"}):
+            having.append(site)
+    if not having:
+        raise PreparationError(f"there are no events in {name}, or fewer than --min-count at each site", hint=hint)
+    if lacking := [site for site in sites if site not in having]:
+        conflict(f"the event {name} is missing or rare at {listed(lacking)}; a site needs --min-count events")
 
 
 def _has_values(column: ColumnSummary) -> bool:

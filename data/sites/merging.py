@@ -12,7 +12,7 @@ from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.preparing.options import DEFAULT_TOKENS
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.merged_columns import FREE_TEXT, Input, merge_column, scaling_of
-from fedbus.data.sites.merged_label import merge_label
+from fedbus.data.sites.merged_label import check_events, merge_label, merge_times
 from fedbus.data.sites.summary import ColumnSummary, Summary
 from fedbus.data.sites.sums import BySite, by_value
 from fedbus.data.tables.label import usual_label
@@ -22,8 +22,13 @@ from fedbus.data.tokens import BYTES
 from fedbus.data.wording import Note, listed
 
 
-def merge(summaries: Mapping[str, Summary], label: str | None, conflict: Note) -> SchemaFile | ExampleSchema:
-    """Return the schema for the kind of data that most sites have. Raise PreparationError if they allow none."""
+def merge(
+    summaries: Mapping[str, Summary], label: str | None, conflict: Note, event: str | None = None
+) -> SchemaFile | ExampleSchema:
+    """Return the schema for the kind of data that most sites have. Raise PreparationError if they allow none.
+
+    With ``event``, the label is a survival time.
+    """
     kind = mode(summary.data for summary in summaries.values())
     sites = {site: summary for site, summary in summaries.items() if summary.data == kind}
     if len(sites) < len(summaries):
@@ -39,7 +44,12 @@ def merge(summaries: Mapping[str, Summary], label: str | None, conflict: Note) -
     lacking = [site for site in sites if site not in label_columns]
     if lacking:
         conflict(f"the label {label} is missing at {listed(lacking)}, which cannot take part")
-    predicted = merge_label(label, label_columns, conflict)
+    if event is None:
+        predicted = merge_label(label, label_columns, conflict)
+    else:
+        event = _event_among(columns, event, label)
+        check_events(event, columns.pop(event), [*label_columns], conflict)
+        predicted = merge_times(label, label_columns, event, conflict)
     images = [summary.image for summary in sites.values() if summary.image]
     if images and isinstance(predicted, ClassLabel):
         return ExampleSchema(kind="images", image=_usual_format(images), classes=predicted.classes)
@@ -91,6 +101,17 @@ def _label_among(columns: Mapping[str, BySite], label: str | None, kind: str) ->
         f"no site has a column {label or 'label'!r}; they have {listed(columns, 20) or 'none'}",
         hint="name the column to predict with --label" if kind == "table" else "leave out --label",
     )
+
+
+def _event_among(columns: Mapping[str, BySite], event: str, label: str) -> str:
+    """Return the sites' spelling of the column with the events."""
+    hint = "name the time with --label, and with --event the column that says whether the event has happened"
+    if folded(event) == folded(label):
+        raise PreparationError(f"{label} cannot be both the time and the event", hint=hint)
+    try:
+        return _label_among(columns, event, "table")
+    except PreparationError as error:
+        raise PreparationError(error.message, hint=hint) from None
 
 
 def _usual_format(images: Sequence[ImageFormat]) -> ImageFormat:

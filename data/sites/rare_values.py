@@ -82,12 +82,22 @@ def _scaled(value: float, scaling: Scaling | None, positions: slice) -> NDArray[
     return np.asarray((values - mean) / deviation, np.float32)
 
 
-def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, min_count: int) -> None:
-    """Move the rows of rare categories to "other" if that is full then, and else to the most frequent category.
+def merged_categories(counts: NDArray[np.intp], min_count: int) -> NDArray[np.intp]:
+    """Return the category that each one becomes. The last two counts are those of "other" and of empty cells.
 
-    A rare word ends in the same place whether the schema lists it or not. Empty cells are a category too.
+    Rare categories join "other" if that is full then, and else the most frequent category. So a rare word ends in the
+    same place whether the schema lists it or not.
     """
-    other = len(unset) - 1
+    other = len(counts) - 2
+    is_merged = counts < min_count
+    is_merged[other] = True
+    target = other
+    if counts[is_merged].sum() < min_count and not is_merged.all():
+        target = int(counts.argmax())
+    return np.where(is_merged, target, np.arange(len(counts)))
+
+
+def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, min_count: int) -> None:
     empty = len(unset)
 
     def categories_of(block: Values) -> NDArray[np.int64]:
@@ -95,14 +105,9 @@ def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, m
         return np.where(marks.any(axis=1), marks.argmax(axis=1), empty)
 
     counts = np.bincount(categories_of(blocks[0]), minlength=empty + 1)
-    is_merged = counts < min_count
-    is_merged[other] = True
-    target = other
-    if counts[is_merged].sum() < min_count and not is_merged.all():
-        target = int(counts.argmax())
+    targets = merged_categories(counts, min_count)
     for block in blocks:
-        categories = categories_of(block)
-        categories[is_merged[categories]] = target
+        categories = targets[categories_of(block)]
         block[:] = np.where(categories[:, None] == np.arange(len(unset)), is_set, unset)
 
 
@@ -134,12 +139,12 @@ def _merged_numbers(numbers: Values, ranked: Values, min_count: int, reach: floa
     row. So each number then becomes the median of a full group, as it does in a column with few values.
     """
     if len(ranked) < 2 * min_count or len(np.unique(ranked)) <= FEW_VALUES:
-        return _grouped(numbers, ranked, min_count)
+        return grouped(numbers, ranked, min_count)
     low = float(ranked[min_count - 1])
     high = float(ranked[-min_count])
     scaling_fits = low <= 0 <= high and high - low <= _WIDEST_CORE
     if not scaling_fits:
-        return _grouped(numbers, ranked, min_count)
+        return grouped(numbers, ranked, min_count)
     usual = _within_reach(ranked, min_count, reach)
     margin = reach * (high - low)
     numbers = np.where(numbers < low - margin, usual[0], numbers)
@@ -153,7 +158,7 @@ def _within_reach(ranked: Values, min_count: int, reach: float) -> Values:
     return np.asarray(ranked[(ranked >= low - margin) & (ranked <= high + margin)])
 
 
-def _grouped(numbers: Values, ranked: Values, min_count: int) -> Values:
+def grouped(numbers: Values, ranked: Values, min_count: int) -> Values:
     """Replace each number with the median of its group. A group has `min_count` or more neighbours in `ranked`.
 
     Equal numbers are in one group, so a frequent number stays as it is, and rare ones next to it join it.

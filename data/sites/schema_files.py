@@ -100,6 +100,8 @@ def _check_table(file: SchemaFile, classes: int) -> None:
     names = Counter(column.name for column in file.columns)
     if classes < 2 or not names or file.label.name in names:
         raise ValueError("it needs a column, and a label with two classes that is not among its columns")
+    if file.event and file.event in (*names, file.label.name):
+        raise ValueError(f"its event {file.event!r} is also its label or one of its columns")
     if classes > MAX_CLASSES:
         raise ValueError(f"its label has {classes:,} classes or levels; the maximum is {MAX_CLASSES:,}")
     repeated = [name for name, count in names.items() if count > 1]

@@ -120,12 +120,15 @@ class QuantityLabel(Frozen):
 
     `levels` are the quantities that the dataset distinguishes, in ascending order. The label of a row is the nearest
     one. `low` and `high` are the smallest and largest quantity. `unit` is the unit in the cells, if they have one.
+
+    With `event`, the quantity is a survival time. That column says whether the event has happened at this time.
     """
 
     type: Literal["quantity"] = "quantity"
     name: str
     low: float
     high: float
+    event: str = Field(default="", exclude_if=lambda name: not name)
     levels: tuple[float, ...]
     unit: Unit = ""
 
@@ -149,6 +152,11 @@ class TableSchema(Frozen):
     left_out: tuple[LeftOutColumn, ...] = ()
     decimal: Literal[".", ","] = "."
     day_first: bool = False
+
+    @property
+    def event(self) -> str:
+        """The column with the events if the label is a survival time, or else an empty text."""
+        return self.label.event if isinstance(self.label, QuantityLabel) else ""
 
     @property
     def value_names(self) -> tuple[str, ...]:

@@ -467,7 +467,7 @@ class Runs:
         run = self._open[task.run]
         return Expected(
             config=run.config,
-            parameters=plan.base_model.size // 4,  # float32
+            parameters=plan.values,
             base_model=plan.base_model.sha256,
             classes=run.classes,
             labels=task.labels,

@@ -24,6 +24,8 @@ model's manifest lists the parameters. All numbers are little-endian. There is n
 ``masked``
     The encoding of protected runs, which ``fedbus.agents.core.privacy.masks`` writes. The server cannot decode a
     single update. Size ``8 * (n + 3)``.
+``sums``
+    The encoding of fits without masks: ``n`` int64, each a sum times 2**32. The round's plan has ``n``. Size ``8 * n``.
 
 Updates are decoded and validated part by part, so that large ones need little memory.
 
@@ -47,6 +49,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.limits import NonFiniteUpdateError, check_magnitude, clip_factor, not_finite
+from fedbus.agents.core.schemas.fits import SUMS
 from fedbus.agents.core.schemas.protection import MASKED
 from fedbus.bus.errors import FedbusError
 
@@ -127,6 +130,8 @@ def encoded_size(encoding: str, n: int) -> int:
     """
     if encoding == MASKED:
         return 8 * (n + REPORT_LENGTH)
+    if encoding == SUMS:
+        return 8 * n
     parsed = parse_encoding(encoding)
     match parsed.kind:
         case "float32":

@@ -25,6 +25,7 @@ from fedbus.agents.core.learning.scores import (
     scores_of_counts,
 )
 from fedbus.agents.core.schemas.criterion import CRITERIA
+from fedbus.agents.core.schemas.fits import CalibrationGroup
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.real_users import TRAINING_PREFIX, Bin, BinPart, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import MAX_METRICS, Halves, Score
@@ -128,16 +129,19 @@ class PooledSums:
 
     Attributes:
         training: the metrics of the users' training. ``score`` includes them, and ``scores`` does not.
+        calibration: the groups of all users of a fit.
     """
 
     def __init__(self, classes: int, users: Iterable[UserSums] = ()) -> None:
         self._classes, self._all, self._halves = classes, _Total(), (_Total(), _Total())
         self.training: list[ScoreSums] = []
+        self.calibration: list[CalibrationGroup] = []
         for sums in users:
             self.add(sums)
 
     def add(self, sums: UserSums) -> None:
         """Add the sums of one user, which have passed ``fits_classes``."""
+        self.calibration += sums.calibration
         if sums.training:
             self.training.append(sums.training)
         for part, half in zip(sums.parts, self._halves, strict=False):

@@ -21,6 +21,7 @@ from pydantic import BeforeValidator, Field, PlainSerializer
 from fedbus.agents.core.learning.class_measures import ClassMeasures, aucs, measures_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.fits import CalibrationGroup
 from fedbus.agents.core.schemas.measures import MEASURES, Counts
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, Halves, Score
 from fedbus.bus.schemas.values import Frozen, Ref, optional
@@ -204,6 +205,7 @@ class ModelScores:
     ``measures_of_halves`` their results by class, which no event stores. The details store ``report_half``.
 
     ``by_probability`` has the scores of earlier versions of fedbus if their AUC can differ. Only replays need it.
+    Only the scores of a fit have a ``calibration``.
     """
 
     by_class: ClassScores
@@ -214,6 +216,7 @@ class ModelScores:
     measures_of_halves: tuple[ClassMeasures, ...] = field(default=(), compare=False)
     report_half: ClassMeasures | None = field(default=None, compare=False)
     by_probability: ModelScores | None = field(default=None, compare=False)
+    calibration: tuple[CalibrationGroup, ...] | None = None
 
     @property
     def examples(self) -> int:
@@ -370,6 +373,7 @@ def evaluation_of(
     base_score, base_halves = base.for_criterion(criterion, classes)
     score, halves = updated.for_criterion(criterion, classes)
     return ModelEvaluated(
+        calibration=updated.calibration,
         run=run,
         round=number,
         model=model,

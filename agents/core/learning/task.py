@@ -76,6 +76,10 @@ class TaskProgress:
     loss: float | None = None
 
 
+NO_DELTA = np.zeros(0, np.float32)
+"""The delta of a fit's task, which trains nothing."""
+
+
 @dataclass(frozen=True)
 class TaskResult:
     """The result of a task.
@@ -83,11 +87,13 @@ class TaskResult:
     Attributes:
         delta: the trained minus the base parameters, float32 [n].
         state: the user's new state, float32 [n], if the run keeps one.
+        sums: the sums of a fit in fixed point, which it sends in place of a delta.
     """
 
     delta: NDArray[np.float32]
     metrics: UpdateMetrics
     state: NDArray[np.float32] | None = None
+    sums: NDArray[np.int64] | None = None
 
 
 @dataclass(frozen=True)
@@ -174,6 +180,8 @@ def encode_upload(result: TaskResult, encoding: str) -> bytes:
     Raises:
         FedbusError: see ``encode_update``.
     """
+    if result.sums is not None:
+        return result.sums.astype("<i8").tobytes()
     update = encode_update(result.delta, encoding)
     return update if result.state is None else update + encode_state(result.state)
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.encodings import REPORT_LENGTH
 from fedbus.agents.core.privacy.accounting import epsilon_of, is_within
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, add_masks, to_integers
 from fedbus.agents.core.privacy.seals import StatementError, verified
@@ -111,5 +112,12 @@ def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: 
     """Return an update and the report of its metrics in the encoding ``masked``."""
     accuracy = 1 - metrics.mismatched_images / max(1, metrics.examples)
     values = to_integers(delta, clip_norm, accuracy, (metrics.loss_last or 0.0) / LARGEST_REPORTED_LOSS)
+    add_masks(values, seeds)
+    return values.astype("<u8", copy=False).tobytes()
+
+
+def masked_sums(sums: NDArray[np.int64], seeds: Sequence[bytes]) -> bytes:
+    """Return the sums of a fit in the encoding ``masked``. They are not clipped, and their report is zeros."""
+    values = np.pad(sums, (0, REPORT_LENGTH)).view(np.uint64)
     add_masks(values, seeds)
     return values.astype("<u8", copy=False).tobytes()

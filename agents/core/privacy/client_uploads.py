@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.learning.encodings import encode_update, update_norm
 from fedbus.agents.core.learning.task import TaskProgress, TaskResult, encode_upload
-from fedbus.agents.core.privacy.client_rules import masked_bytes
+from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError, masked_bytes, masked_sums
 from fedbus.agents.core.privacy.masks import SEED_BYTES, blank_metrics
 from fedbus.agents.core.privacy.seals import SealContext, seal
 from fedbus.agents.core.schemas.events import TaskAssigned
@@ -69,6 +69,8 @@ class RoundUploads:
         Raises:
             FedbusError: a gateway would reject the update, for example for a magnitude above ``largest``.
         """
+        if result.sums is not None:
+            return encode_upload(result, self.spec.encoding), None
         data = encode_update(result.delta, self.spec.encoding)
         return data, update_norm(data, self.spec.encoding, len(result.delta), largest=largest)
 
@@ -97,11 +99,18 @@ class _MaskedUploads(RoundUploads):
             seal(seed, each.seal_key, SealContext(task.run, task.round, task.user, each.helper, task.spec.sha256))
             for seed, each in zip(seeds, self._statements, strict=True)
         )
-        data = masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds)
+        data = self._masked(result, seeds)
         return TaskUpload(data, blank_metrics(result.metrics.platform), seals)
 
     def simulate(self, result: TaskResult, seeds: MaskSeeds, largest: float | None) -> tuple[bytes, None]:
-        return masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds(len(self._terms.helpers))), None
+        return self._masked(result, seeds(len(self._terms.helpers))), None
+
+    def _masked(self, result: TaskResult, seeds: Sequence[bytes]) -> bytes:
+        if result.sums is None:
+            return masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds)
+        if any(statement.noise for statement in self._statements):
+            raise ProtectionRefusedError("the helpers promise noise for clipped updates, and sums are not clipped")
+        return masked_sums(result.sums, seeds)
 
     def public_progress(self, progress: TaskProgress) -> TaskProgress:
         return TaskProgress(progress.phase, 0)

@@ -14,6 +14,7 @@ from itertools import islice
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
 from fedbus.agents.core.rounds.attacks.forging import under_attack
+from fedbus.agents.core.rounds.fit_sum import FitSum
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.running_statistics import averaging_statistics
@@ -28,6 +29,7 @@ from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundPlanned, RunStarted, UpdateRejected
+from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.core.strategies.strategy import (
     StrategyBrokenError,
@@ -220,6 +222,8 @@ class RoundAggregation:
         """
         name, number = self._config.strategy, round_since_origin(self._started, self.state.round)
         try:
+            if isinstance(self.sum, FitSum):
+                return self.sum.solve(parent, sums)
             accumulator = self.sum.finish(sums)
             return server_update(
                 self._strategy,
@@ -239,7 +243,9 @@ class RoundAggregation:
             self._failure = error
             raise
 
-    def published(self, model: Ref, server_state: Ref | None, negative_variances: int = 0) -> ModelPublished:
+    def published(
+        self, model: Ref, server_state: Ref | None, negative_variances: int = 0, fit: FitProgress | None = None
+    ) -> ModelPublished:
         """Return the event that publishes ``model`` as the result of this round."""
         state = self.state
         plan = self.required_plan()
@@ -256,6 +262,7 @@ class RoundAggregation:
             clip_norm=self.sum.limit.norm if self._config.clip_to_median is not None else None,
             privacy=self.sum.privacy,
             negative_variances=negative_variances,
+            fit=fit,
         )
 
     @property

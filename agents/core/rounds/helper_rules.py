@@ -269,7 +269,7 @@ class HelperRun:
     def _shapes(self, updates: Iterable[UpdateSubmitted]) -> set[tuple[int, float]]:
         """Return the numbers of parameters and the largest norms of updates with good seals."""
         specs = (self._specs[self._spec_refs[number].sha256] for number in {update.round for update in updates})
-        return {(spec.base_model.size // 4, spec.protection.clip_norm) for spec in specs if spec and spec.protection}
+        return {(spec.values, spec.protection.clip_norm) for spec in specs if spec and spec.protection}
 
     def _problem(self, updates: Iterable[UpdateSubmitted]) -> str:
         """Return why the helper cannot add the masks of these updates, or an empty text."""

@@ -45,7 +45,7 @@ def select_aggregators(aggregation: RoundAggregation, alive: Collection[str], *,
         min_bytes: the total size of the round's updates from which splitting is worthwhile.
     """
     plan = aggregation.required_plan()
-    parameters = plan.base_model.size // 4
+    parameters = plan.values
     size = plan.users * encoded_size(aggregation.encoding, parameters)
     most = size // max(1, MIN_SUMS * _SUM_BYTES * parameters)
     if size < min_bytes or min(len(alive), most) < 2 or not aggregation.sum.can_merge:

@@ -54,6 +54,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UserJoined,
 )
+from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -98,6 +99,7 @@ class PlanRound:
         server_state: the vectors that the strategy keeps between rounds, such as momentum, if any.
         largest_value: the largest allowed magnitude of a value in an update.
         carried: the number of open tasks of earlier rounds whose updates can count, in asynchronous runs.
+        sums: the number of integers in an update, in fits.
     """
 
     started: RoundStarted
@@ -110,6 +112,7 @@ class PlanRound:
     largest_value: float
     carried: int = 0
     terms: RoundTerms = field(default_factory=RoundTerms)
+    sums: int = 0
 
     def planned(self, spec: Ref, now: datetime) -> RoundPlanned:
         """Return the event that opens the round. Its deadline is counted from ``now``."""
@@ -127,6 +130,7 @@ class PlanRound:
             server_state=self.server_state,
             largest_value=self.largest_value,
             protection=self.terms.planned,
+            sums=self.sums,
         )
 
     def failed(self, reason: str) -> RoundFailed:
@@ -311,6 +315,8 @@ class RunState:
         if len(self._real) == len(self.users) and all(self._real.values()):
             reasons = "; ".join(f"{user}: {reason}" for user, reason in self._real.items())
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
+        if self._fit and self._fit.result:
+            return self._finish(last, f"the fit has converged in {number_of(last, 'rounds')}")
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
         if is_unplanned and (last or progress is not None):
@@ -328,6 +334,11 @@ class RunState:
             # Only an operator can request the first round.
             return RoundStarted(run=self.run, round=number) if last >= 1 else None
         return self._continue_round(number, progress)
+
+    @property
+    def _fit(self) -> FitProgress | None:
+        """What a fit needs after its newest model."""
+        return (self._last_model or self.started).fit
 
     def _busy_at(self, number: int) -> Collection[str]:
         """Return the users whose open task of an earlier round can count in round ``number``."""
@@ -372,6 +383,9 @@ class RunState:
             return terms
         newest = self.newest_model(number)
         base = started.base_model or newest
+        if self._fit and (base != newest or len(picked) < len(self.users)):
+            reason = "a round of a fit cannot have another base model or a fraction of the users"
+            return RoundFailed(run=self.run, round=number, reason=reason)
         return PlanRound(
             started=started,
             base_model=base,
@@ -384,6 +398,7 @@ class RunState:
             server_state=self._server_state(number) if base == newest else None,
             largest_value=self._largest_value(users) if self._busy is None else self._largest_value_of_all,
             terms=terms,
+            sums=self._fit.sums if self._fit else 0,
         )
 
     def _largest_value(self, users: tuple[str, ...]) -> float:
@@ -495,7 +510,7 @@ def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
     """Return the settings that all tasks of the planned round share."""
     spec = round_spec(started, plan.started.round, plan.base_model, plan.learning_rate)
     control = plan.server_state if spec.has_control else None
-    return spec.model_copy(update={"protection": plan.terms.for_clients, "control": control})
+    return spec.model_copy(update={"protection": plan.terms.for_clients, "control": control, "sums": plan.sums})
 
 
 def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate: float) -> TaskSpec:

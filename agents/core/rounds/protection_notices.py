@@ -104,11 +104,14 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     helpers = f"{'helper' if len(terms.helpers) == 1 else 'helpers'} {', '.join(terms.helpers)}"
     norm = f"{config.clip_norm:g}{' at first' if config.protection and config.protection.adaptive_clipping else ''}"
     if config.sites:
-        yield Notice("All sites weigh the same. Their scores, summaries and numbers of examples are not masked.")
+        weights = "Sites weigh by their rows" if config.fit else "All sites weigh the same"
+        yield Notice(f"{weights}. Their scores, summaries and numbers of examples are not masked.")
+    if config.sites or config.fit:
+        owners = "sites" if config.sites else "users"
         if terms.epsilon is None and config.clip_norm == MAX_CLIP_NORM:
             yield Notice(
-                f"Masked run: the server gets only sums of at least {terms.min_users} sites ({helpers}). They have no "
-                "noise, and can still reveal examples."
+                f"Masked run: the server gets only sums of at least {terms.min_users} {owners} ({helpers}). They have "
+                "no noise, and can still reveal examples."
             )
             return
     yield Notice(

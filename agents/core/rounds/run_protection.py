@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.privacy.masks import blank_metrics
+from fedbus.agents.core.rounds.fit_sum import FitSum, MaskedFitSum
 from fedbus.agents.core.rounds.privacy_budget import Budget, PrivacyBudget, UsersOfRound, VisitorBudget
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.unmasking import MaskedRoundSum
@@ -101,7 +102,7 @@ class _Masked(Protection):
     """The rules of a protected run: the server sees only the noisy sum of a round."""
 
     has_reports = True
-    new_sum = MaskedRoundSum
+    new_sum: type[RoundSum] = MaskedRoundSum
     why_statistics_are_clipped = "a protected run has to clip them and add its noise, because they reveal data too"
 
     def __init__(self, helpers: tuple[str, ...]) -> None:
@@ -132,6 +133,22 @@ class _Masked(Protection):
         raise NoSingleUpdatesError(wanted)
 
 
+class _PlainFit(Protection):
+    """The rules of a fit without masks. Sums have no norm, and any integer is a possible one."""
+
+    new_sum = FitSum
+
+    def check_values(self, data: Buffer | None, size: int, expected: Expected) -> None:
+        check_size(size, expected, limit=size)
+
+
+class _MaskedFit(_Masked):
+    """The rules of a fit with masks."""
+
+    has_reports = False
+    new_sum = MaskedFitSum
+
+
 _PLAIN_PROTECTION = Protection()
 STRICTEST_PROTECTION: Protection = _Masked(helpers=())
 """Stands for the protection of a run whose start has not been read yet."""
@@ -139,4 +156,6 @@ STRICTEST_PROTECTION: Protection = _Masked(helpers=())
 
 def protection_of(config: RunConfig) -> Protection:
     """Return the rules of a run with these settings. They keep no state."""
+    if config.fit:
+        return _PlainFit() if config.protection is None else _MaskedFit(config.protection.helpers)
     return _PLAIN_PROTECTION if config.protection is None else _Masked(config.protection.helpers)

@@ -13,6 +13,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.learning.limits import round_limit
 from fedbus.agents.core.rounds.running_statistics import settle_statistics
@@ -102,11 +103,15 @@ def in_memory(count: int) -> NDArray[np.float32]:
 
 @dataclass(frozen=True)
 class AggregatedModel:
-    """A new model, and the server state: the vectors of the strategy concatenated, or None if it has none."""
+    """A new model, and the server state: the vectors of the strategy concatenated, or None if it has none.
+
+    ``solved`` is set in a fit, whose ``model`` is only a view of its bytes.
+    """
 
     model: NDArray[np.float32]
     server_state: NDArray[np.float32] | None
     negative_variances: int = 0
+    solved: Solved | None = None
 
 
 def server_update(

@@ -12,6 +12,7 @@ from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of
 from fedbus.agents.core.learning.task_types import check_task_type, traits_of
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
+from fedbus.agents.core.rounds.fit_settings import fit_conflicts
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
 from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
@@ -29,7 +30,7 @@ from fedbus.agents.core.strategies.accumulators import StoringStrategy
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
-from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE, SURVIVAL
 from fedbus.bus.errors import FedbusError
 
 _SHOWN_NAMES = 6
@@ -53,9 +54,10 @@ def check_settings(config: RunConfig) -> None:
         SettingsConflictError, ProtectionConflictError: two settings contradict each other.
         FedbusError: the task type, strategy or encoding does not exist, or the strategy cannot be created.
     """
-    if config.kind != OWN_CODE or not config.code_digest:
+    has_own_scores = (config.kind == OWN_CODE and config.code_digest) or (config.kind == SURVIVAL and config.fit)
+    if not has_own_scores:
         check_task_type(config.kind)
-    for reason, hint in (*visitor_conflicts(config), *site_conflicts(config)):
+    for reason, hint in (*fit_conflicts(config), *visitor_conflicts(config), *site_conflicts(config)):
         raise SettingsConflictError(reason, hint=hint)
     check_protection(config)
     if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(config.round_updates):
@@ -84,7 +86,7 @@ def check_settings(config: RunConfig) -> None:
 
 def _check_target(config: RunConfig) -> None:
     target, criterion = config.stop_at, config.criterion
-    if criterion.direction and not config.code_digest:
+    if criterion.direction and not (config.code_digest or config.kind == SURVIVAL):
         raise SettingsConflictError(
             f"`best_by={criterion}` names a mean of own code, and the run has no own code",
             hint=f"use one of {', '.join(CRITERIA)}",
@@ -223,7 +225,7 @@ def rejects_outliers(config: RunConfig) -> bool:
     This guards against a broken client among many similar ones. The honest updates of a few sites can differ by any
     factor. The same holds for own code, because its parameters have no known scale.
     """
-    if config.sites or config.code_digest:
+    if config.sites or config.code_digest or config.fit:
         return False
     # An experiment with an attack measures only the defences that its operator chose.
     return config.attack is None and not is_defended(config)
@@ -236,7 +238,7 @@ def uses_methods(config: RunConfig) -> bool:
 
 def depends_on_model(config: RunConfig) -> bool:
     """Return whether ``check_methods`` can refuse a run with these settings."""
-    return config.kind != OWN_CODE and (config.strategy in (FEDNOVA, Whitened.NAME) or uses_methods(config))
+    return config.has_graph and (config.strategy in (FEDNOVA, Whitened.NAME) or uses_methods(config))
 
 
 def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:

@@ -39,6 +39,16 @@ class UnusableSumError(FedbusError):
     code = "unusable_sum"
 
 
+def without_masks(masked: NDArray[np.uint64], sums: Sequence[Buffer], helpers: int) -> NDArray[np.int64]:
+    """Subtract the sums of so many helpers from a masked total. Raise UnusableSumError if one has the wrong size."""
+    if len(sums) != helpers or any(len(data) != masked.nbytes for data in sums):
+        raise UnusableSumError(f"each helper's sum must have {masked.nbytes} bytes")
+    total = masked.copy()
+    for data in sums:
+        total -= np.frombuffer(data, "<u8")
+    return total.view(np.int64)
+
+
 class MaskedSum:
     """The sum of a round's masked updates, modulo 2**64.
 
@@ -52,7 +62,7 @@ class MaskedSum:
         self._terms, self._planned = terms_of(started.config), plan.protection
         self._has_reports = not started.config.real_users and (not started.simulated or started.simulated.has_reports)
         """False if a training function of a simulation trains, because it measures no accuracy and no loss."""
-        self._total = np.zeros(plan.base_model.size // 4 + REPORT_LENGTH, np.uint64)
+        self._total = np.zeros(plan.values + REPORT_LENGTH, np.uint64)
         self._users = 0
         self.privacy: RoundPrivacy | None = None
 
@@ -76,12 +86,7 @@ class MaskedSum:
         Raises:
             UnusableSumError: a sum has the wrong size, or the result is too large for clipped updates and noise.
         """
-        if len(sums) != len(self._terms.helpers) or any(len(data) != self._total.nbytes for data in sums):
-            raise UnusableSumError(f"each helper's sum must have {self._total.nbytes} bytes")
-        total = self._total.copy()
-        for data in sums:
-            total -= np.frombuffer(data, "<u8")
-        values = total.view(np.int64)
+        values = without_masks(self._total, sums, len(self._terms.helpers))
         self._check_magnitude(values)
         self.privacy = RoundPrivacy(
             noise=self._terms.noise,
@@ -146,11 +151,8 @@ class MaskedRoundSum(RoundSum):
             UnusableSumError: the masks do not cancel.
             StrategyFailedError: the strategy needs single updates.
         """
-        assert self._state.answers is not None
-        inputs, users = self._state.inputs_digest(), len(self._state.counted)
-        for answer in self._state.answers.sums.values():
-            if answer.inputs != inputs:
-                raise UnusableSumError(f"the helper {answer.helper} has added the masks of other updates")
+        self._check_inputs_of_helpers()
+        users = len(self._state.counted)
         total = self._masked.unmask(helper_sums)
         self.privacy, self._accumulator = self._masked.privacy, None
         if not isinstance(accumulator := self._ready_accumulator(), RunningMean):
@@ -158,3 +160,10 @@ class MaskedRoundSum(RoundSum):
         # ``unmask`` has checked that the sum is far from an overflow.
         accumulator.merge(total.astype("<i8", copy=False).data.cast("B"), [1] * users, 0.0)
         return accumulator
+
+    def _check_inputs_of_helpers(self) -> None:
+        assert self._state.answers is not None
+        inputs = self._state.inputs_digest()
+        for answer in self._state.answers.sums.values():
+            if answer.inputs != inputs:
+                raise UnusableSumError(f"the helper {answer.helper} has added the masks of other updates")

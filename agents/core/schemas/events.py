@@ -16,6 +16,7 @@ from pydantic import AwareDatetime, Field, model_validator
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
+from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitProgress, RowsDescription
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
 from fedbus.agents.core.schemas.real_users import (
     DOUBTS,
@@ -143,6 +144,7 @@ class RunStarted(Payload):
         "variances of each, which are only averaged; runs of earlier versions list none, and treat them as weights",
     )
     findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
+    fit: FitProgress | None = optional(None, "only in fits, whose models are JSON objects: what round 1 needs")
 
     @property
     def statistics(self) -> int:
@@ -272,6 +274,12 @@ class RoundPlanned(RoundPayload):
         None, "largest magnitude that a value of an update may have; with it, the sum of all updates cannot overflow"
     )
     protection: RoundProtection | None = optional(None, "only in protected runs")
+    sums: int = optional(0, "only in fits: number of 64-bit integers in an update", ge=0, le=MAX_SUMS)
+
+    @property
+    def values(self) -> int:
+        """Number of values in an update: the sums of a fit, or else the float32 parameters of the model."""
+        return self.sums or self.base_model.size // 4
 
     @property
     def tasks(self) -> int:
@@ -462,6 +470,7 @@ FailureCode = Literal[
     "helper_refused",
     "unusable_sum",
     "went_back",
+    "fit_failed",
 ]
 
 
@@ -475,6 +484,7 @@ class RoundFailed(RoundPayload):
         None,
         "set if the strategy failed, an object that the model is made from is missing or corrupt, or the masks of a "
         "protected round cannot be removed; went_back: the operator has chosen an earlier model for visitors; "
+        "fit_failed: the sums of a fit determine no model; "
         "a round that was closed can fail only with a code",
     )
 
@@ -504,6 +514,7 @@ class ModelPublished(RoundPayload):
     negative_variances: int = optional(
         0, "running variances of batch norms that the updates made negative; they keep their earlier values", ge=0
     )
+    fit: FitProgress | None = optional(None, "only in fits, whose models are JSON objects: what comes next")
 
 
 class UserEvaluated(UserPayload):
@@ -520,6 +531,7 @@ class UserEvaluated(UserPayload):
     alone: Score | None = optional(None, "score of a model that the user has trained alone for as many rounds")
     sums: Annotated[Ref | None, Document(UserSums)] = optional(None, "JSON object (UserSums): what the evaluator pools")
     problem: Problem | None = optional(None, "why there are no scores")
+    description: RowsDescription | None = optional(None, "only for the last model of a fit without masks: its rows")
 
 
 class SiteEvaluation(Frozen):
@@ -577,6 +589,10 @@ class ModelEvaluated(RoundPayload):
         (), "the real users whose scores are pooled; only evaluations with the same ones are comparable"
     )
     by_code: bool = optional(False, "true if the own code of a simulation has computed the scores")
+    calibration: Calibration | None = optional(
+        None,
+        "only in fits, whose newest model counts as the best: groups of held-out rows; empty before the last model",
+    )
 
     @model_validator(mode="after")
     def _is_complete(self) -> Self:

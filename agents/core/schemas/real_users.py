@@ -9,6 +9,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import FailFast, Field, StringConstraints, model_validator
 
+from fedbus.agents.core.schemas.fits import Calibration
 from fedbus.agents.core.schemas.results import MAX_METRICS, Count, Loss, MetricName
 from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, optional
 
@@ -51,6 +52,12 @@ Problem = Literal[
     "kept",
     "too_few",
     "no_evaluate",
+    "one_class",
+    "no_events",
+    "negative_time",
+    "few_rows",
+    "few_cases",
+    "many_steps",
 ]
 PROBLEMS: dict[Problem, str] = {
     "missing_column": "it lacks or withholds a column",
@@ -72,9 +79,17 @@ PROBLEMS: dict[Problem, str] = {
     "kept": "it keeps its scores to itself",
     "too_few": "it has too few held-out examples to share scores, or its own code reports too few",
     "no_evaluate": "its code has no function evaluate",
+    "one_class": "all its rows have the same class",
+    "no_events": "none of its rows has an event",
+    "negative_time": "it has a negative time",
+    "few_rows": "it has too few usable rows for so many coefficients",
+    "few_cases": "it has fewer events, or rows of a class, than its --min-count",
+    "many_steps": "it has answered as many steps as its rules allow",
 }
 """Why a real user does not train, or sends no scores. Each sentence follows the user's name and a colon."""
-Doubt = Literal["changed_data", "no_full_class", "persons", "copies", "time", "leak", "other_finding"]
+Doubt = Literal[
+    "changed_data", "no_full_class", "persons", "copies", "time", "leak", "other_finding", "few_rows", "few_cases"
+]
 DOUBTS: dict[Doubt, str] = {
     "changed_data": "its data have changed during the run, so the scores of its rounds may not be comparable",
     "no_full_class": "it has too few examples of each class for its --min-count, so its updates are empty",
@@ -83,6 +98,8 @@ DOUBTS: dict[Doubt, str] = {
     "time": "its held-out examples lie between training examples in time, so its scores may be too high",
     "leak": "an input gives the label away in its data, so its scores may be too high; its own log names the input",
     "other_finding": "the check of its data has found a reason to doubt its scores, which its own log shows",
+    "few_rows": f"{PROBLEMS['few_rows']}, so the fit leaves it out",
+    "few_cases": f"{PROBLEMS['few_cases']}, so the fit leaves it out",
 }
 """Why a real user's scores may mean little. Each sentence follows the user's name and a colon."""
 ColumnName = Annotated[str, StringConstraints(max_length=200)]
@@ -121,6 +138,7 @@ class UserSums(Frozen):
         min_length=1, max_length=2, description="the selection half and the report half, or all examples as one part"
     )
     training: ScoreSums | None = optional(None, "the metrics of its own code's training in the model's round")
+    calibration: Calibration = optional((), "only for the last model of a fit: groups of its held-out rows")
 
 
 class SiteState(Frozen):

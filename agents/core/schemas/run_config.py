@@ -13,12 +13,14 @@ from typing import Annotated, Any, Literal, NamedTuple, Self, get_args
 from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
+from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
+from fedbus.agents.core.schemas.fits import SUMS, FitName
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
-from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Sha256, SiteName, optional
 
 Select = Literal["mismatched", "all"]
@@ -561,6 +563,12 @@ class RunConfig(Frozen):
         why_no_form=_NEEDS_FILES,
     )
     visitors: VisitorSpec | None = setting(None, "Settings of a run that learns from visitors.", group="Visitors")
+    fit: FitName | None = setting(
+        None,
+        "The model that the run solves from sums: linear or additive. Without it, the run averages trained weights.",
+        group="Data and model",
+        why_no_option="the model determines it",
+    )
 
     _switch_protection = field_validator("protection", mode="before")(switched)
 
@@ -620,6 +628,18 @@ class RunConfig(Frozen):
         return self.rounds == NO_LAST_ROUND
 
     @property
+    def planned_rounds(self) -> int | None:
+        """The number of rounds that people can expect, or None if the run is endless or ends when it has converged."""
+        return None if self.is_endless or self.fit else self.rounds
+
+    @property
+    def rounds_in_words(self) -> str:
+        """How long the run goes on, such as "10 rounds"."""
+        if self.fit:
+            return "until it has converged"
+        return "no last round" if self.is_endless else number_of(self.rounds, "rounds")
+
+    @property
     def has_stop_rule(self) -> bool:
         """Whether the run can be completed before its last round."""
         return self.stop_after is not None or self.stop_at is not None
@@ -657,7 +677,14 @@ class RunConfig(Frozen):
     @property
     def encoding(self) -> str:
         """Encoding of the updates that clients upload."""
-        return self.training.encoding if self.protection is None else MASKED
+        if self.protection is not None:
+            return MASKED
+        return SUMS if self.fit else self.training.encoding
+
+    @property
+    def has_graph(self) -> bool:
+        """Whether the model has training artifacts that an engine opens. That of a fit or of own code has none."""
+        return self.fit is None and self.kind != OWN_CODE
 
     @property
     def selected_users(self) -> int:

@@ -51,7 +51,8 @@ class SourcesSpec(Frozen):
     )
     model: str | None = setting(
         None,
-        "Pretrained image classifier to train on photos: a name on the Hugging Face hub, such as "
+        "For a table: additive, for predictions, or linear, for odds or hazard ratios. Both come from sums, "
+        "at sites or in a simulation. For photos: a pretrained classifier on the Hugging Face hub, such as "
         "google/vit-base-patch16-224, or a folder written by save_pretrained. It is built once, and kept. A head with "
         "the classes of ImageNet gets the demo's strategy, encoding and corrections.",
         min_length=1,

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, Field
 
+from fedbus.agents.core.schemas.fits import MAX_SUMS
 from fedbus.agents.core.schemas.protection import TaskProtection
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LocalMethods, RunConfig, Select, Steps, TrainingSpec
 from fedbus.agents.core.schemas.setting import Declaration
@@ -85,6 +86,12 @@ class TaskSpec(LocalMethods):
         ge=0,
     )
     corrections: Literal["exact", "fast"] = _as_in_run(TrainingSpec, "corrections")
+    sums: int = optional(0, "only in fits: number of 64-bit integers in an update", ge=0, le=MAX_SUMS)
+
+    @property
+    def values(self) -> int:
+        """Number of values in an update: the sums of a fit, or else the float32 parameters of the model."""
+        return self.sums or self.base_model.size // 4
 
     @property
     def steps(self) -> Steps:

@@ -8,6 +8,7 @@ earlier version of fedbus evaluated.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -29,6 +30,7 @@ class ScoredRound(NamedTuple):
     Texts for people show ``score``, like for any other round, so that they have one accuracy for each model.
     ``halves`` has the scores on each half of the examples, if they are known. ``criterion`` is that of the run.
     ``users`` are the real users whose examples gave the score, if they are known.
+    ``is_step`` marks a round of a fit, which only leads to the next one, whatever its score is.
     """
 
     round: int
@@ -36,6 +38,7 @@ class ScoredRound(NamedTuple):
     halves: Halves | None = None
     criterion: Criterion = Criterion()
     users: tuple[str, ...] = ()
+    is_step: bool = False
 
     @property
     def name(self) -> str:
@@ -97,10 +100,12 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 def _competes(entry: ScoredRound) -> bool:
     # Recordings of earlier versions lack the means over the classes. The loss decides there.
     may_lack_value = not entry.users and not entry.criterion.direction and entry.score.accuracy is not None
-    return may_lack_value or entry.criterion.value(entry.score) is not None
+    return entry.is_step or may_lack_value or entry.criterion.value(entry.score) is not None
 
 
 def _order(entry: ScoredRound) -> tuple[float, float, int]:
+    if entry.is_step:
+        return -math.inf, -entry.round, entry.round
     score = entry.halves.selection if entry.halves else entry.score
     return -entry.criterion.merit(score), LOSS.of(score) or 0.0, entry.round
 
@@ -108,9 +113,10 @@ def _order(entry: ScoredRound) -> tuple[float, float, int]:
 def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
     """Return the base model and the evaluated round. Only the event of round 0 names the base model's users."""
     criterion = Criterion.parse(evaluated.best_by)
+    is_step = evaluated.calibration is not None
     return (
         ScoredRound(0, evaluated.base, evaluated.base_halves, criterion, () if evaluated.round else evaluated.users),
-        ScoredRound(evaluated.round, evaluated.updated, evaluated.updated_halves, criterion, evaluated.users),
+        ScoredRound(evaluated.round, evaluated.updated, evaluated.updated_halves, criterion, evaluated.users, is_step),
     )
 
 

@@ -27,6 +27,7 @@ class RunContents(TaskTraits):
         helpers: the names of the helpers that must answer in each round.
         backdoor: evaluations measure the backdoor of an attack.
         visitors: rounds have places, which wait for visitors as long as it takes.
+        fit: the model comes from sums. The run ends when it has converged, and only its last model counts.
     """
 
     labels: bool = True
@@ -37,6 +38,7 @@ class RunContents(TaskTraits):
     helpers: tuple[str, ...] = ()
     backdoor: bool = False
     visitors: bool = False
+    fit: bool = False
 
     @property
     def evaluations(self) -> bool:
@@ -75,4 +77,5 @@ def contents_of(started: RunStarted) -> RunContents:
         helpers=protection.helpers if protection else (),
         backdoor=config.attack is not None and config.attack.kind == "backdoor",
         visitors=config.visitors is not None,
+        fit=config.fit is not None,
     )

@@ -89,7 +89,7 @@ class RunCost:
         (plan, planned_at), config = self._plans[published.round], started.config
         # Control variates and states are float32 vectors as long as the model.
         vector = plan.base_model.size
-        update = encoded_size(config.encoding, vector // 4) + vector * config.keeps_user_state
+        update = encoded_size(config.encoding, plan.values) + vector * config.keeps_user_state
         has_control = config.strategy == SCAFFOLD and plan.server_state is not None
         has_state = config.keeps_user_state and (plan.round > 1 or started.forked_from is not None)
         up, down = published.updates * update, plan.users * vector * (1 + has_control + has_state)

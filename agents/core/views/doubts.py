@@ -14,6 +14,8 @@ USEFUL_AUC = 0.7
 """From this mean AUC on, probabilities tell classes apart, even if the largest class always wins."""
 
 
+GUESSED_AUC = 0.55
+"""Up to this mean AUC, probabilities are hardly better than a guess."""
 FEW_ROUNDS, ENOUGH_ROUNDS = 10, 50
 """Shorter runs than the first number are trials. Small networks with random weights need about the second."""
 FALLING_LOSS = 0.02
@@ -32,6 +34,9 @@ def model_doubts(
     started: RunStarted, evaluation: ModelEvaluated | None, details: EvaluationDetails | None
 ) -> tuple[str, ...]:
     """Return a sentence if a trained model is no better than a guess, and then the findings of its data."""
+    if started.config.fit and evaluation and (evaluation.updated.auc or 0) > GUESSED_AUC:
+        # The result of a fit is a probability. That of a rare outcome is useful although it never exceeds one half.
+        return started.findings
     if evaluation is None or not evaluation.round or not (guess := _unbeaten_guess(evaluation, details)):
         return started.findings
     return f"the model of round {evaluation.round} is no better than always guessing {guess}", *started.findings
@@ -39,7 +44,7 @@ def model_doubts(
 
 def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     """Return advice for a short run that only guesses or still learns quickly. Return an empty text for any other."""
-    last = view.newest_evaluation
+    last = None if view.has.fit else view.newest_evaluation
     if not (view.started and view.finished and last and FEW_ROUNDS <= last.round < ENOUGH_ROUNDS):
         return ""
     # With the default decay, the rate is too small to learn anything after about 25 rounds.

@@ -36,7 +36,7 @@ def time_left(view: RunView, now: datetime) -> TimeLeft:
     newest = newest_first[0]
     usual = next((each.seconds - each.paused_s for each in newest_first if each.seconds is not None), None)
     in_round = _round_left(newest, now, sum(client.progress is not None for client in view.clients.values()))
-    if usual is None:
+    if usual is None or view.has.fit:
         return TimeLeft(in_round, in_round if newest.number == view.rounds_planned else None)
     begun = (seconds_between(newest.started_at, now) or 0.0) - newest.paused_s
     if newest.seconds is not None:

@@ -90,7 +90,8 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     """
     changes = await with_sites_of(bus, started, config_names(changes))
     run_models = await find_models(bus, started)
-    number = run_models.pick(choice)
+    # The result of a fit depends only on the rows, so its successor is the same study from its beginning.
+    number = run_models.pick(0 if started.config.fit else choice)
     model, scored = run_models.models[number], run_models.scores.get(number)
     has_data = "data" in changes.get("sources", {})
     _check_changes(started, changes, has_data=has_data)
@@ -104,7 +105,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
         await check_held_back(bus, started, model, file.config)
     if has_data and isinstance(file.sources, RunSources):
         file = replace(file, sources=DataForModel(file.sources, started.artifacts, model, started.dataset))
-    warning = run_models.warning(number) if choice is None else ""
+    warning = run_models.warning(number) if choice is None and not started.config.fit else ""
     return Successor(started.run, number, scored, warning, file, tuple(what_begins_anew(started.config, file.config)))
 
 
@@ -175,9 +176,13 @@ def _check_changes(started: RunStarted, changes: Settings, *, has_data: bool) ->
         raise RunFileError(
             f"a run that starts from a model of {run} uses the artifacts of {run}", hint=f"leave `sources.{name}` out"
         )
-    for name in ("kind", "objects"):
+    for name in ("kind", "fit", "objects"):
         if name in changes:
             raise RunFileError(f"{name} cannot be set in a run that starts from a model of {run}", hint="leave it out")
+    if has_data and started.config.fit:
+        raise RunFileError(
+            f"a fit of other data takes nothing from {run}", hint=f"start it with `sources.model={started.config.fit}`"
+        )
     if has_data:
         return
     changed = [path for path, _ in flat(changes) if path in PARTITION_PATHS or path.startswith("sources.")]
@@ -230,6 +235,10 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         RunFileError: a setting cannot be changed, or the other run has no further rounds.
         FedbusError: see ``successor_of``.
     """
+    if started.config.fit:
+        raise RunFileError(
+            "a fit cannot be forked, because its result depends only on the rows", hint="start a new one"
+        )
     check_on_server(started)
     changes = config_names(changes)
     if "sources" in changes:

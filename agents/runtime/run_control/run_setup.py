@@ -9,6 +9,7 @@ import asyncio
 import hashlib
 import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -28,11 +29,13 @@ from fedbus.agents.core.rounds.settings import (
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.fits import FitName, FitProgress
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema
+from fedbus.agents.runtime.run_control.fit_start import write_fit
 from fedbus.agents.runtime.run_control.run_sources import (
     AnySources,
     DataForModel,
@@ -45,7 +48,8 @@ from fedbus.agents.runtime.run_control.run_sources import (
     read_sources,
     user_name,
 )
-from fedbus.artifacts.code_manifest import CodeManifest
+from fedbus.artifacts.code_manifest import AnyManifest
+from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import ObjectMissingError
@@ -82,6 +86,8 @@ async def start_run(
     check_settings(config)
     if config.code_digest and not (config.sites or simulated):
         raise SettingsConflictError("own code is only for runs at sites and simulations", hint="add `sites`")
+    if config.fit and not (config.sites or simulated):
+        raise SettingsConflictError(f"the {config.fit} model is only for sites and simulations", hint="add `sites`")
     if isinstance(sources, StoredSources):
         stored = sources
     elif isinstance(sources, RunObjects):
@@ -90,6 +96,8 @@ async def start_run(
         stored = await _put_data_for_model(bus, config, sources)
     elif isinstance(sources, SiteSources):
         stored = await _put_site_sources(bus, config, sources)
+    elif config.fit:
+        stored = await _put_for_fit(bus, config, sources, config.fit)
     elif sources.code and config.kind == OWN_CODE:
         stored = await _put_for_code(bus, config, sources, sources.code)
     else:
@@ -207,7 +215,17 @@ async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, c
     )
 
 
-async def put_artifacts(bus: EventBus, manifest: ArtifactManifest | CodeManifest, folder: Path) -> Ref:
+async def _put_for_fit(bus: EventBus, config: RunConfig, sources: RunSources, name: FitName) -> StoredSources:
+    """Store the data of a simulated fit, and the base model that follows from their schema."""
+    read = read_data(config, sources, None, knows_classes=False)
+    with temporary_folder("model") as folder:
+        manifest = write_fit(name, read.users.manifest, folder)
+        artifacts = await put_artifacts(bus, manifest, folder)
+    dataset = await _put_dataset(bus, read, sources.partition)
+    return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, sources.partition, findings=read.findings)
+
+
+async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> Ref:
     """Store the files of a model, and its manifest, whose reference it returns."""
     for file in manifest.files.values():
         await bus.objects.put_file(folder / file.path, file.media_type)
@@ -245,10 +263,23 @@ async def publish_start(
         forked_from=sources.forked_from,
         batch_norms=batch_norms,
         findings=sources.findings,
+        fit=await _first_sums(bus, sources) if config.fit else None,
         **await _prepare_attack(bus, config, sources.dataset),
     )
     await bus.publish(started)
     return started
+
+
+async def _first_sums(bus: EventBus, sources: StoredSources) -> FitProgress:
+    """Return what the first round of a fit needs. Raise SettingsConflictError unless the fit is at its beginning."""
+    with suppress(ValidationError):
+        manifest = FitManifest.model_validate_json(await bus.objects.get(sources.artifacts))
+        if sources.base_model.sha256 == manifest.files[TRAINABLE].sha256:
+            return FitProgress(sums=manifest.sums)
+    raise SettingsConflictError(
+        "a fit cannot start from a trained model, because its result depends only on the rows",
+        hint="start another run with `sources.model`",
+    )
 
 
 async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:

@@ -27,7 +27,7 @@ from fedbus.agents.runtime.run_control.data_checks import (
     check_schema,
     doubtful_findings,
 )
-from fedbus.artifacts.code_manifest import CodeManifest
+from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.schemas.values import MAX_USERS, ObjectName, Ref
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, load_dataset
@@ -102,7 +102,7 @@ class SiteSources:
     """
 
     artifacts: Path
-    manifest: ArtifactManifest | CodeManifest
+    manifest: AnyManifest
     fields: Mapping[str, Any]
     code: str | None = None
     python: Path | None = None

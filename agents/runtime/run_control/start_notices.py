@@ -19,7 +19,6 @@ from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources
 from fedbus.agents.runtime.run_control.storage_notices import storage_notices
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
-from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects
 
@@ -36,7 +35,7 @@ async def start_notices(
         ProtectionConflictError, NoiseTooStrongError: the start would be refused.
     """
     config, sources = file.config, file.sources
-    manifest = None if config.kind == OWN_CODE else await _manifest_of(sources, objects)
+    manifest = await _manifest_of(sources, objects) if config.has_graph else None
     if isinstance(sources, RunObjects):
         if objects is None or (facts := await _stored_facts(objects, sources)) is None:
             return []

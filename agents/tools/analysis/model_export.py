@@ -13,8 +13,10 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
+from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.events import ModelPublished, RunStarted
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.measures import LOSS, MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
@@ -22,9 +24,10 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
 from fedbus.agents.core.views.privacy import model_privacy_in_words
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far, find_models
 from fedbus.agents.runtime.run_control.stored_doubts import find_doubts
-from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
+from fedbus.agents.tools.analysis.fit_tables import read_result, write_coefficients
+from fedbus.artifacts.code_manifest import AnyManifest, CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError, ModelExportError
 from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
 from fedbus.artifacts.exported.inference import inference_model
@@ -41,6 +44,7 @@ from fedbus.artifacts.exported.pretrained import (
     write_tokenizer,
 )
 from fedbus.artifacts.exported.usage import usage_section
+from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.artifacts.weights import Weights, read_weights, whole_model_roles
 from fedbus.bus.errors import FedbusError
@@ -105,12 +109,13 @@ class RunModel:
         scored_by: the real users who measured ``score``.
         has_visitors: whether the run learns from visitors.
         doubts: sentences on why its score may mean little.
+        fitted: the result of a fit, if this is its last model.
     """
 
     run: str
     round: int
     sha256: str
-    manifest: ArtifactManifest | CodeManifest
+    manifest: AnyManifest
     files: Mapping[str, Path]
     weights: Weights
     trained: NDArray[np.float32]
@@ -125,6 +130,7 @@ class RunModel:
     scored_by: tuple[str, ...] = ()
     has_visitors: bool = False
     doubts: tuple[str, ...] = ()
+    fitted: FitResult | None = None
 
     @property
     def main_format(self) -> ExportFormat:
@@ -151,7 +157,7 @@ async def fetched_model(
     number = candidates.pick(choice)
     model = candidates.models[number]
     try:
-        manifest = parse_manifest(started.config.kind, await bus.objects.get(started.artifacts))
+        manifest = parse_manifest(started.config.kind, await bus.objects.get(started.artifacts), started.config.fit)
         dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
     except ValidationError as error:
         raise ManifestError(
@@ -160,6 +166,9 @@ async def fetched_model(
     graph = manifest if isinstance(manifest, ArtifactManifest) else None
     roles, labelling = whole_model_roles(graph) if graph else (), started.config.labelling
     trained = np.frombuffer(await bus.objects.get(model), "<f4").astype(np.float32)
+    fitted = None
+    if started.config.fit and number == candidates.pick(None):
+        fitted = await read_result(bus.objects, await events_so_far(bus, started.run, ModelPublished))
     with temporary_folder("export") as folder:
         files = {role: folder / role for role in roles}
         known = _files_in(artifacts)
@@ -189,6 +198,7 @@ async def fetched_model(
             scored_by=scored.users if scored else (),
             has_visitors=started.config.visitors is not None,
             doubts=await find_doubts(bus, started, number),
+            fitted=fitted,
         )
 
 
@@ -241,6 +251,8 @@ def possible_formats(model: RunModel) -> tuple[tuple[ExportFormat, ...], str]:
     """Return the default formats that are possible for a model, and a message with the reason if one is not."""
     if isinstance(model.manifest, CodeManifest):
         return CODE_FORMS, ""
+    if isinstance(model.manifest, FitManifest):
+        return (ExportFormat.ONNX,), ""
     try:
         whole_tensors(model.manifest, model.weights)
     except ModelExportError as error:
@@ -263,6 +275,8 @@ def score_in_words(model: RunModel) -> str:
         return ""
     users = first_of(model.scored_by, 10)
     pooled = f"Scores that {users} measured on their own held-out examples, pooled: {measures_text(model.score)}."
+    if model.fitted:
+        return pooled if model.scored_by else f"Scores on held-out examples: {measures_text(model.score)}."
     if model.best is None or model.best.users != model.scored_by:
         return pooled if model.scored_by else ""
     metric, criterion = metric_of(model.manifest.kind), model.best.criterion
@@ -328,6 +342,8 @@ def write_model(
     about = f"{about}\n\n{model.privacy}".rstrip()
     if isinstance(model.manifest, CodeManifest):
         return _write_code_model(model, model.manifest, out, forms, about)
+    if isinstance(model.manifest, FitManifest):
+        return _write_fit(model, model.manifest, out, forms, about)
     onnx = INFERENCE if ExportFormat.ONNX in forms else ""
     # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.
     is_torch_module = is_own(model.manifest)
@@ -377,6 +393,27 @@ def _write_code_model(
     sections = [f"# {markdown_text(manifest.name)}", about, *[USAGE] * len(paths), *[ENCODED] * bool(model.table)]
     write_atomically(out / CARD, "\n\n".join(sections).encode() + b"\n")
     return [*paths, *_write_raw_and_schema(model, out, forms), out / CARD]
+
+
+def _write_fit(
+    model: RunModel, manifest: FitManifest, out: Path, forms: Collection[ExportFormat], about: str
+) -> list[Path]:
+    # Imported here, because onnx loads slowly.
+    from fedbus.agents.tools.analysis.fit_export import readme_of, write_graph
+
+    if model.fitted is None or model.table is None:
+        raise ModelExportError(
+            f"round {model.round} of {model.run} is only a step of a fit, and not its result",
+            hint="export the last round, once the run has converged",
+        )
+    if others := sorted(set(forms) - {ExportFormat.ONNX}):
+        raise ModelExportError(f"a model from sums has no format {others[0]}", hint="use --format onnx")
+    out.mkdir(parents=True, exist_ok=True)
+    coefficients = write_coefficients(model.fitted, out)
+    properties = {"run": model.run, "round": str(model.round), "sha256": model.sha256}
+    write_graph(read_model(model.trained.tobytes()), manifest, out / INFERENCE, properties)
+    write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())
+    return [out / INFERENCE, coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]
 
 
 def _write_raw_and_schema(model: RunModel, out: Path, forms: Collection[ExportFormat]) -> list[Path]:

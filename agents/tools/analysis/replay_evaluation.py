@@ -13,8 +13,10 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_engine
+from fedbus.agents.runtime.fit_examples import FitScorer
 from fedbus.agents.tools.analysis.replay import HeldOut, find_object
 from fedbus.agents.tools.analysis.replay.outcome import Objects, first_start
+from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.files import temporary_folder
@@ -51,6 +53,11 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
         ObjectMissingError: the examples or a part of the model are missing.
         FedbusError: this machine has no engine for the model, or this version does not know its type of task.
     """
+    dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
+    if started.config.fit:
+        of_fit = FitManifest.model_validate_json(find_object(objects, started.artifacts))
+        yield FitScorer(of_fit, dataset, find_object(objects, on_server(dataset.held_out))).scores_now
+        return
     try:
         manifest = ArtifactManifest.model_validate_json(find_object(objects, started.artifacts))
     except ValidationError as error:
@@ -58,7 +65,6 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             f"another version of fedbus wrote the recorded model's manifest: {describe_error(error)}",
             hint="replay only the other agents with --agent, or use the version that recorded the run",
         ) from None
-    dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
     task_type = open_task_type(started.config.kind, manifest.model)
     examples, labels = task_type.decode(find_object(objects, on_server(dataset.held_out)))
     if labels is None:

@@ -7,14 +7,13 @@ from functools import partial
 from pathlib import Path
 from typing import Literal
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, UserEvaluated
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RoundPlanned, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.run_lookup import find_models
 from fedbus.agents.tools.analysis.replay.outcome import first_start
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.artifacts.weights import whole_model_roles
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.files import RecordingCounts, read_document, record
@@ -60,7 +59,8 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
     models = await find_models(bus, started)
     rounds = {0, models.pick(None), *([models.best.round] if models.best else [])}
     refs = [started.dataset, started.artifacts, *([dataset.truth] if dataset.truth else [])]
-    refs += [] if started.config.kind == OWN_CODE else await _exported_files(bus, started.artifacts)
+    refs += await _exported_files(bus, started.artifacts) if started.config.has_graph else []
+    refs += [data.fit.result for data in payloads if isinstance(data, ModelPublished) and data.fit and data.fit.result]
     refs += [models.models[number] for number in sorted(rounds)]
     refs += [data.spec for data in payloads if isinstance(data, RoundPlanned)]
     refs += [data.details for data in payloads if isinstance(data, ModelEvaluated) and data.details]

@@ -198,6 +198,8 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
             made = await _recompute(driver, aggregator.run.round(data.round), result)
             if made is not None:
                 recomputed.add(data.round)
+                if await driver.agrees_with(data.fit, made.fit):
+                    made = made.model_copy(update={"fit": data.fit})
                 found += _contradictions(stored, made)
         elif has_updates and isinstance(data, RoundFailed) and data.code == "unusable_sum":
             decided = await driver.last_event(aggregator.run.round(data.round))

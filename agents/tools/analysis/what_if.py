@@ -88,6 +88,11 @@ class OtherAggregation:
             FedbusError: the strategy or one of its settings is unknown.
         """
         config = started.config
+        if config.fit:
+            raise SettingsConflictError(
+                "the sums of a fit answer only the recorded models, so they cannot show another run",
+                hint="start or simulate that run; it takes only a few rounds",
+            )
         single = {"leaving out users": self.without, "other clipping": self.clip_to_median, "an attack": self.attack}
         for wanted, given in single.items():
             if given:

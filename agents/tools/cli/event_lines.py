@@ -59,7 +59,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             users = (
                 f"{number_of(data.users, 'places')} for visitors" if view.visitors else number_of(data.users, "users")
             )
-            rounds = "no last round" if data.config.is_endless else number_of(data.config.rounds, "rounds")
+            rounds = data.config.rounds_in_words
             users = f"at {first_of(list(view.real_users), SHOWN_USERS)}" if view.real_users else users
             attack = f"; {text}" if (text := attack_text(data)) else ""
             return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{attack}{_privacy_clause(view)}"

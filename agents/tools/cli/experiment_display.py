@@ -152,7 +152,8 @@ class ExperimentDisplay:
         running = list(state.running.values())
         for each in running[:SHOWN_RUNS]:
             score = "" if each.score is None else f", {each.score:.3f}"
-            yield one_line(f"  {each.run.name}: round {each.round} of {each.run.config.rounds}{score}")
+            of_all = f" of {rounds}" if (rounds := each.run.config.planned_rounds) else ""
+            yield one_line(f"  {each.run.name}: round {each.round}{of_all}{score}")
         if len(running) > SHOWN_RUNS:
             yield one_line(f"  and {number_of(len(running) - SHOWN_RUNS, 'runs')} more")
         if (ended := state.ended) != self._summarised[0]:

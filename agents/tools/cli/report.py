@@ -13,11 +13,14 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.views.doubts import advice_on_rounds
+from fedbus.agents.core.views.metric import measures_text
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, summary_of, user_results
 from fedbus.agents.runtime.photos import Photos, read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.tools.analysis.fit_tables import effects_table, read_result, result_in_words, write_coefficients
 from fedbus.agents.tools.analysis.report import (
     RunReport,
     baseline_in_words,
@@ -36,7 +39,7 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
     write_report,
 )
-from fedbus.agents.tools.analysis.report.real_text import absences, real_users_table
+from fedbus.agents.tools.analysis.report.real_text import absences, fitting_sites_table, real_users_table
 from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.tables import results_table, table_of
 from fedbus.agents.tools.analysis.text_tables import ruled_table
@@ -49,6 +52,7 @@ from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.data.wording import one_line
 
 
 @asynchronous
@@ -88,6 +92,7 @@ class SavedReport:
     Attributes:
         why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
         photos: the photos of report.html, if they were requested for a run with images.
+        fitted: the result of a fit that has converged.
     """
 
     report: RunReport
@@ -95,12 +100,13 @@ class SavedReport:
     paths: Sequence[Path]
     why_no_users: str
     photos: Photos | None
+    fitted: FitResult | None = None
 
     @property
     def lines(self) -> list[str]:
         """The lines that a command prints about the files."""
         lines = [str(path) for path in self.paths]
-        if len(lines) == 1:
+        if self.paths and self.paths[-1].suffix != ".html":
             lines.append("report.html was not written, because the dashboard is not built: make setup")
         elif self.photos is not None and self.photos.missing:
             lines.append(f"report.html has no photos, because {self.photos.missing}")
@@ -143,6 +149,7 @@ async def save_report(
             reason = f"{error.message}: {error.hint}" if error.hint else ""
     result = build_report(view, details, clients=counts, users=users)
     paths, shown = [], None
+    fitted = await read_result(bus.objects, events)
     if out is not None:
         if photos and view.started is not None and view.has.images:
             shown = await read_photos(bus, view.started)
@@ -150,7 +157,9 @@ async def save_report(
         for other in others:
             runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
         paths = write_report(result, runs, out, result.user_results if is_measured else None, shown, rounds_csv(view))
-    return SavedReport(result, view, paths, reason, shown)
+        if fitted:
+            paths.insert(0, write_coefficients(fitted, out))
+    return SavedReport(result, view, paths, reason, shown, fitted)
 
 
 def rounds_csv(view: RunView) -> bytes:
@@ -173,6 +182,33 @@ async def make_report(
     saved = await save_report(bus, run, out, clients=clients, others=others, users=users, photos=photos)
     result, view = saved.report, saved.view
     print_warnings(result.warnings)
+    if view.has.fit:
+        _print_fit(saved)
+    else:
+        _print_training(saved, note)
+    for line in saved.lines:
+        console.print(line, soft_wrap=True)
+
+
+def _print_fit(saved: SavedReport) -> None:
+    """Print the result of a fit. Its rounds are only steps on the way, so their scores are left out."""
+    view, fitted = saved.view, saved.fitted
+    reason = f": {view.finished.reason}" if view.finished and view.finished.reason else ""
+    console.print(one_line(f"{view.run} {view.status}{reason}"), soft_wrap=True)
+    for line in result_in_words(fitted) if fitted else absences(saved.report):
+        console.print(line, soft_wrap=True)
+    if fitted is None:
+        return
+    if (table := effects_table(fitted)).rows:
+        console.print(ruled_table(table.headings, table.rows, "<<>", caption=table.caption or None))
+    if scored := view.evaluations.get(max(view.rounds)):
+        console.print(f"on {scored.images:,} held-out rows: {measures_text(scored.updated)}", soft_wrap=True)
+    if saved.report.real_users:
+        _print_real_users(saved.report, view)
+
+
+def _print_training(saved: SavedReport, note: str) -> None:
+    result, view = saved.report, saved.view
     has_rare_classes = print_rare_classes(view)
     console.print(summary_table(result, note=note))
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
@@ -187,18 +223,16 @@ async def make_report(
     if not has_rare_classes and (baseline := baseline_in_words(result.per_class)):
         console.print(baseline)
     if result.real_users:
-        _print_real_users(result)
+        _print_real_users(result, view)
     elif result.user_results is not None:
         console.print(users_table(result.user_results))
         console.print(users_caption(result.user_results), soft_wrap=True)
     elif saved.why_no_users:
         console.print(f"no accuracy for each user, because {saved.why_no_users}", soft_wrap=True)
-    for line in saved.lines:
-        console.print(line, soft_wrap=True)
 
 
-def _print_real_users(result: RunReport) -> None:
-    table = real_users_table(result)
+def _print_real_users(result: RunReport, view: RunView) -> None:
+    table = fitting_sites_table(result) if view.has.fit else real_users_table(result)
     console.print(ruled_table(table.headings, table.rows))
     for line in filter(None, (table.caption, *absences(result))):
         console.print(line, soft_wrap=True)
@@ -251,7 +285,7 @@ def users(
         out.parent.mkdir(parents=True, exist_ok=True)
     results = asyncio.run(_measure(run, alone, workers))
     if isinstance(results, RunView):
-        _print_real_users(build_report(results, None))
+        _print_real_users(build_report(results, None), results)
         table = table_of(results, "user_results")
     else:
         summary, table = summary_of(results), results_table(results)

@@ -94,7 +94,7 @@ class ListedRun(RunSummary):
 
     def of_rounds(self, count: int) -> str:
         """Return a text such as "3/10", or only the count if the run has no last round."""
-        return str(count) if self.started.config.is_endless else f"{count}/{self.rounds}"
+        return f"{count}/{self.rounds}" if self.started.config.planned_rounds else str(count)
 
 
 def run_list(
@@ -173,6 +173,8 @@ def run_show(
         rows = _real_rows(summary, rows)
     elif config.visitors:
         rows = asyncio.run(_visitor_rows(summary, rows))
+    if config.fit:
+        rows = _fit_rows(summary, rows)
     table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
     table.add_column(style="dim")
     table.add_column(overflow="fold")
@@ -193,6 +195,14 @@ def _real_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
         rows["training"] = f"the sites' own code, {config.encoding}"
         rows["scores"] = measures_text(summary.score) if summary.score else "none"
     return {name: value for name, value in rows.items() if name not in unused}
+
+
+def _fit_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Return the rows of a fit, without the settings that it does not use."""
+    unused = {"best", "best_by", "strategy", "training", "class means", summary.has.metric.name}
+    rows["models"] = str(summary.models)
+    rows["scores"] = measures_text(summary.score) if summary.score else "none"
+    return {name: value for name, value in rows.items() if name not in unused and not name.startswith("training.")}
 
 
 async def _visitor_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:

@@ -129,8 +129,8 @@ async def _begin(
     users += [f"{number_of(at_sites, 'users')} at edge sites"] if at_sites else []
     users += [f"{number_of(len(config.sites), 'sites')} ({', '.join(config.sites)})"] if config.sites else []
     users += [f"{number_of(config.users, 'visitors')} in a round"] if config.visitors else []
-    rounds = "no last round" if config.is_endless else number_of(config.rounds, "rounds")
-    console.print(f"{run}: {' and '.join(users)}, {rounds}, {config.strategy}")
+    method = f"{config.fit} model from sums" if config.fit else config.strategy
+    console.print(f"{run}: {' and '.join(users)}, {config.rounds_in_words}, {method}")
     if config.visitors:
         console.print(
             f"get a link and HTML for visitors with: fedbus token create --role train --run {run}", soft_wrap=True

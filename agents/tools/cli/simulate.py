@@ -23,6 +23,7 @@ from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunSources, SiteSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
+from fedbus.agents.tools.analysis.fit_tables import COEFFICIENTS
 from fedbus.agents.tools.analysis.model_export import (
     check_model_outputs,
     describe_best,
@@ -176,7 +177,7 @@ def simulate_and_write(
     first = (
         "waiting for the cluster's results" if options.cluster else "evaluating the base model, and training round 1"
     )
-    with _progress(file.config.rounds, first) as watch:
+    with _progress(file.config.planned_rounds, first) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
         simulated = simulate(run, file.config, file.sources, chosen, copies)
     # Neither CUDA nor the threads of torch survive a fork.
@@ -213,7 +214,9 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     for path in paths:
         await record_run(bus, run, path, include=outputs.include)
     exported = ""
-    if out is not None and (simulated.finished.rounds or simulated.finished.status == "completed"):
+    # The steps of a fit that has failed are no models to use.
+    has_models = simulated.finished.rounds and not simulated.started.config.fit
+    if out is not None and (has_models or simulated.finished.status == "completed"):
         async with fetched_model(bus, simulated.started, BEST) as model:
             paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))
             exported = describe_best(model) if model.best else ""
@@ -221,7 +224,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     if norms := _norms_to_clip(simulated):
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
     console.print(f"simulated in {simulated.time_shares}", soft_wrap=True)
-    for path in paths:
+    for path in (path for path in paths if path.name != COEFFICIENTS):
         console.print(str(path), soft_wrap=True)
     if exported:
         console.print(f"exported: {exported}", soft_wrap=True)
@@ -244,7 +247,7 @@ async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResul
 
 
 @contextmanager
-def _progress(rounds: int, first: str) -> Iterator[Any]:
+def _progress(rounds: int | None, first: str) -> Iterator[Any]:
     """Show how far a run is, or ``first`` until a model has scores. Yield a function that takes its events."""
     done, counts = 0, Counter[type]()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -12,6 +12,9 @@ from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.wording import listed, one_line, some_of
+
+if TYPE_CHECKING:
+    from fedbus.data.dataset import DatasetManifest
 
 _SHOWN_CONFLICTS = 50
 
@@ -21,6 +24,15 @@ async def schema(
     label: Annotated[
         str | None,
         typer.Option("--label", metavar="COLUMN", help="Column to predict. Default: label, class, target or y."),
+    ] = None,
+    event: Annotated[
+        str | None,
+        typer.Option(
+            "--event",
+            metavar="COLUMN",
+            help="For survival times: the column with 1 or yes for an event, and 0 or no for a censored row. The label "
+            "is then the time.",
+        ),
     ] = None,
     out: Annotated[Path, typer.Option("--out", "-o", dir_okay=False, help="File to write.")] = Path("schema.json"),
 ) -> None:
@@ -34,7 +46,7 @@ async def schema(
     async with connected("cli") as bus:
         states = [each for each in await site_states(bus) if each.state != "revoked"]
         summaries = {each.site: await bus.objects.get(each.summary) for each in states if each.summary}
-    content, conflicts = merged_schema(summaries, label)
+    content, conflicts = merged_schema(summaries, label, event)
     if silent := [each.site for each in states if not each.summary]:
         conflicts.insert(0, f"no summary has come from {listed(silent, 20)}, so the schema may not fit there")
     out.parent.mkdir(parents=True, exist_ok=True)
@@ -42,16 +54,25 @@ async def schema(
     dataset, _ = read_schema(out)
     lines = [
         f"wrote {out} for {listed(summaries, 20)}: {dataset.form}",
-        "the label is a quantity" if dataset.quantity else f"the classes are {listed(dataset.classes, 20)}",
+        _label_in_words(dataset),
     ]
     if left_out := [f"{each['name']} ({each['reason']})" for each in json.loads(content).get("left_out", ())]:
         lines.append(f"left out: {some_of(left_out, 20)}")
     lines += [f"conflict: {each}" for each in conflicts[:_SHOWN_CONFLICTS]]
     if len(conflicts) > _SHOWN_CONFLICTS:
         lines.append(f"and {len(conflicts) - _SHOWN_CONFLICTS:,} more conflicts")
-    start = f"fedbus run start --name NAME --sites all --like {out} --start-round"
+    model = f" --model {'linear' if event else 'additive'}" if dataset.table else ""
+    start = f"fedbus run start --name NAME --sites all --like {out}{model} --start-round"
+    if dataset.table and not event:
+        lines.append("--model additive predicts; --model linear gives coefficients with intervals and p-values")
     if conflicts:
         lines += [f"to settle a conflict: {REPAIR}", f"next, if the conflicts are harmless: {start}"]
     else:
         lines.append(f"next: {start}")
     typer.echo("\n".join(map(one_line, lines)))
+
+
+def _label_in_words(dataset: DatasetManifest) -> str:
+    if dataset.table and dataset.table.event:
+        return f"the label is the time until the event {dataset.table.event}"
+    return "the label is a quantity" if dataset.quantity else f"the classes are {listed(dataset.classes, 20)}"

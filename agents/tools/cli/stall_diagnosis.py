@@ -234,7 +234,7 @@ class StallDiagnosis:
         elif lines and others:
             again = f"fedbus run start --from {view.run} --sites {','.join(others)} --start-round"
             config, done = view.started.config, sum(each.published_at is not None for each in view.rounds.values())
-            if 0 < done < config.rounds:
+            if 0 < done < (config.planned_rounds or 0):
                 # A new run would begin again with the first, higher rate.
                 again += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
             lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")

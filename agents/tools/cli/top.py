@@ -254,7 +254,7 @@ def bus_json(view: BusView, now: datetime) -> dict[str, Any]:
                 "status": run.status,
                 "started": run.time.isoformat(),
                 "round": run.rounds_started,
-                "rounds": None if run.started.config.is_endless else run.started.config.rounds,
+                "rounds": run.started.config.planned_rounds,
                 "models": run.models,
                 "accuracy": run.accuracy,
                 **({"epsilon": run.epsilon} if run.has.budget else {}),

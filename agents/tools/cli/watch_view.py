@@ -25,6 +25,7 @@ from fedbus.agents.tools.analysis.report.build import round_report, visitors_rep
 from fedbus.agents.tools.analysis.report.real_text import (
     MAX_ROUNDS,
     absences,
+    fitting_sites_table,
     pooled_table,
     real_users_table,
     visitor_lines,
@@ -140,7 +141,7 @@ class RunPicture:
         took = seconds_between(view.started_at, view.last_at if view.finished else self.now) or 0
         done = sum(round_.published_at is not None for round_ in view.rounds.values())
         left = None if view.real_users and self.missing else time_left(view, self.now).run
-        is_endless = view.started and view.started.config.is_endless
+        is_endless = view.started and not view.started.config.planned_rounds
         rounds = number_of(done, "rounds") if is_endless else f"{done} of {number_of(view.rounds_planned, 'rounds')}"
         so_far = f", {rounds}{'' if view.finished else ' done'}"
         return one_line(
@@ -310,8 +311,8 @@ def _rounds(view: RunView) -> Listing:
 def _real_tables(view: RunView) -> tuple[Listing, Listing]:
     """Return the tables of the newest rounds and of the real users, as a report has them."""
     report = build_report(view, None)
-    each = real_users_table(report)
-    users = [*columns([each.headings, *each.rows], "<>>>>>"), *absences(report)]
+    each = fitting_sites_table(report) if view.has.fit else real_users_table(report)
+    users = [*columns([each.headings, *each.rows], "<".ljust(len(each.headings), ">")), *absences(report)]
     return _last_rows(pooled_table(report)), Listing(len(users), lambda height: _table(users[:height]), least=2)
 
 

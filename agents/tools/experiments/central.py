@@ -72,7 +72,7 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     dataset = RunDataset.model_validate_json(objects.read(started.dataset)).model_copy(update=only)
     stored = objects.add(dataset.model_dump_json().encode(), JSON_TYPE)
     # With equal weights, the aggregator needs no bound for the number of examples.
-    alone = {"users": 1, "held_back": 0.0, "equal_weights": True}
+    alone = {"users": 1, "held_back": 0.0, "equal_weights": not run.config.fit}
     config = run.config.model_copy(update=alone | {"images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER)})
     sources = objects_of(started.model_copy(update={"dataset": stored}))
     copies = CopiedSources(objects, run.sources.artifacts, run.sources.code)

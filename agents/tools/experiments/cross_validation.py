@@ -111,7 +111,8 @@ def plan_folds(
     for number, group in enumerate(groups, 1):
         trained = examples.at(at for at, owner in enumerate(owners) if owner not in group)
         parts = [trained, examples.at(at for at, owner in enumerate(owners) if owner in group)]
-        if is_scaled_here:
+        # A fit undoes the scaling, and finds the gaps by their values in the schema.
+        if is_scaled_here and not config.fit:
             parts = _standardised_anew(parts)
         place = folder / str(number)
         for name, part in zip((USERS, HELD_OUT), parts, strict=True):

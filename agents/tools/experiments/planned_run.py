@@ -34,7 +34,6 @@ from fedbus.agents.tools.starting.request import (
     RunRequest,
 )
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.process.files import cached_sha256_of, files_below, sha256_of
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import some_of
@@ -125,7 +124,7 @@ def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str
     run = with_digest(PlannedRun(label, config, sources, devices, speed.checked(devices)))
     if sources.code and run.speed.given():
         raise RunFileError("own code replaces the engine", hint="omit together, engine and device")
-    if config.kind != OWN_CODE:
+    if config.has_graph:
         check_model(config, sources)
     return run
 
@@ -139,7 +138,7 @@ def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
     """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
     every = {run.label: run for run in runs}
     # Only the run itself learns the size of a model of own code.
-    models = {run.sources.artifacts for run in runs if run.config.kind != OWN_CODE}
+    models = {run.sources.artifacts for run in runs if run.config.has_graph}
     parameters = {folder: load_manifest(folder, verify=False).trainable_count for folder in models}
     of_protection = {
         label: notices

@@ -35,7 +35,7 @@ from fedbus.agents.evaluator.scoring import BATCH_VALUES, HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.tools.simulation.helpers import mask_seed
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch
-from fedbus.artifacts.code_manifest import CodeManifest
+from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.artifacts.manifest import STEP, ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import find
@@ -158,7 +158,7 @@ class RunData:
 
     task_type: str
     dataset: RunDataset
-    manifest: ArtifactManifest | CodeManifest
+    manifest: AnyManifest
     contents: Mapping[str, bytes]
     folder: Path
     pooled: DecodedDataset | None = None

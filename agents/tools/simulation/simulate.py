@@ -38,6 +38,7 @@ from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainU
 from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet, with_files
 from fedbus.agents.tools.simulation.engine_choice import named_device, torch_device
+from fedbus.agents.tools.simulation.fit_learner import SimulatedOwners
 from fedbus.agents.tools.simulation.learner import EngineLearner, Learner, ManyUsersLearner, RunData
 from fedbus.agents.tools.simulation.run import HeldOutEvaluations, Restart, SimulatedRun
 from fedbus.agents.tools.simulation.time_shares import TimeShares
@@ -146,6 +147,8 @@ def simulate(
     code = copies.code if copies else _files(sources).code
     if code and (device or options.together or options.train):
         raise SimulationRefusedError("own code replaces the engine", hint="omit together, engine, device and train")
+    if config.fit and options.train:
+        raise SimulationRefusedError(f"the {config.fit} model comes from sums", hint="omit train, or the model")
     if config.code_digest and not (code or config.sites):
         raise SimulationRefusedError("the settings have the digest of own code, but no file", hint="add `sources.code`")
     if device and options.train is not None:
@@ -181,6 +184,8 @@ def simulate(
 def _learner(
     config: RunConfig, train: TrainUser | None, device: str | None, together: bool, data: RunData, code: OwnCode | None
 ) -> Learner:
+    if config.fit:
+        return SimulatedOwners(data, config.fit)
     if code:
         return CodeLearner(data, code, config)
     if train is not None:
@@ -204,10 +209,11 @@ def _carry_out(
     folder = copies.artifacts if copies else _files(sources).artifacts
     devices = options.devices or (PHONES if _needs_time(config) else "")
     arrivals = _arrivals(config, devices, options)
+    uses_engine = not (config.code_digest or config.fit)
     simulated = Simulated(
         devices=devices[:500] if isinstance(devices, str) else type(devices).__name__,
         has_reports=not (options.train or config.code_digest) or not protection_of(config).has_reports,
-        has_predictions=(options.predictions and not config.code_digest) or bool(reason_for_predictions(config)),
+        has_predictions=(options.predictions and uses_engine) or bool(reason_for_predictions(config)),
     )
     log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
     has_data = not options.own_data and options.pooled is None
@@ -221,7 +227,7 @@ def _carry_out(
     else:
         started = run_to_end(start_and_label(bus, run, config, sources, simulated, options.labels))
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
-    manifest = parse_manifest(config.kind, objects.read(started.artifacts))
+    manifest = parse_manifest(config.kind, objects.read(started.artifacts), config.fit)
     check_update_size(config, manifest.trainable_count)
     crew = crew_for(RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled))
     simulation = SimulatedRun(

@@ -99,7 +99,7 @@ class Encoder:
         return examples
 
     def _rows(self, table: Table, schema: TableSchema) -> Examples:
-        names = [*(column.name for column in schema.columns), schema.label.name]
+        names = [*(column.name for column in schema.columns), schema.label.name, *filter(None, [schema.event])]
         table_fit.check_names_once(names)
         table_fit.check_allowed(self._source.contents, names, self._setup)
         headers = [*table.columns]

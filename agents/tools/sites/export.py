@@ -8,7 +8,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedbus.agents.runtime.run_control.run_lookup import find_models
+from fedbus.agents.tools.analysis.fit_tables import result_in
 from fedbus.agents.tools.analysis.model_export import check_folder, fetched_model, possible_formats, write_model
+from fedbus.agents.tools.analysis.report.write import recorded_to_view, write_site_report
 from fedbus.agents.tools.sites.learner import Vector
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -43,10 +45,15 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     doubts = [f"At this site, {line}." for line in findings]
     roles = whole_model_roles(manifest) if isinstance(manifest, ArtifactManifest) else ()
     shared = (started.artifacts, started.dataset, *(manifest.files[role].ref for role in roles))
+    if result := result_in(events):
+        shared += (result,)
+    elif started.config.fit:
+        # The steps of a fit that has not converged are no models to use.
+        return {}
     found = asyncio.run(find_models(MemoryBus(events, MemoryObjects()), started))
     last = found.pick(None)
     outs = {last: folder / "model"}
-    if found.best and found.best.round:
+    if found.best and found.best.round and not result:
         outs.setdefault(found.best.round, folder / "best")
     # A state can be a part of the model, like the batch norms of FedBN. The site deletes ``run.folder`` after this.
     state = participant.state_after(last) if started.config.code_digest else None
@@ -66,4 +73,8 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     for number, out in outs.items():
         check_folder(out)
         participant.learner.save(asyncio.run(write(number, out)), out)
+    if result:
+        contents = {ref.sha256: run.file_of(ref).read_bytes() for ref in shared}
+        recording = asyncio.run(recorded_to_view(MemoryBus(events, MemoryObjects(contents)), list(events)))
+        write_site_report(started.run, run.site, recording, outs[last])
     return outs

@@ -32,6 +32,7 @@ from fedbus.agents.runtime.gateway_connection import RequestRefusedError, patien
 from fedbus.agents.tools.sites.connection import SENT_LOG, SiteGateway
 from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.opening import participant_with
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
 from fedbus.agents.tools.sites.split_history import choose_split
@@ -178,13 +179,15 @@ class FollowedRun:
         if not site.policy.accepts_plain_runs and not contents_of(started).helpers:
             raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
         dataset = self._document(RunDataset, started.dataset)
-        manifest = parse_manifest(started.config.kind, self._file_of(started.artifacts).read_bytes())
+        manifest = parse_manifest(
+            started.config.kind, self._file_of(started.artifacts).read_bytes(), started.config.fit
+        )
         split_file = choose_split(site.folder / SENT_LOG, self._work, started, manifest.files[TRAINABLE].sha256)
         is_new = not self._work.exists()
         self._work.mkdir(mode=0o700, parents=True, exist_ok=True)
         run = SiteRun(site.name, started, dataset, manifest, self._work, self._file_of, self._check, split_file)
         try:
-            return Participant(site.setup, run, site.open_learner(site.setup, run))
+            return participant_with(site.setup, run, site.open_learner(site.setup, run))
         except Exception:
             if is_new:
                 shutil.rmtree(self._work)

@@ -14,8 +14,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.artifacts.code_manifest import CodeManifest
-from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
 
@@ -83,7 +82,7 @@ class SiteRun:
     site: str
     started: RunStarted
     dataset: RunDataset
-    manifest: ArtifactManifest | CodeManifest
+    manifest: AnyManifest
     folder: Path
     file_of: Callable[[Ref], Path]
     check: Callable[[], None] = lambda: None
@@ -121,12 +120,16 @@ class LocalTask:
 
 
 class Trained(NamedTuple):
-    """The trained minus the given parameters, the number of examples, and any new state and metrics."""
+    """The trained minus the given parameters, the number of examples, and any new state and metrics.
+
+    A fit has ``sums`` in fixed point, and an empty delta.
+    """
 
     delta: Vector
     examples: int
     state: bytes | None = None
     metrics: ScoreSums | None = None
+    sums: NDArray[np.int64] | None = None
 
 
 class Learner(Protocol):

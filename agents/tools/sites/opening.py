@@ -9,6 +9,7 @@ from fedbus.agents.runtime.own_code.process import CodeProcess
 from fedbus.agents.runtime.own_code.source import read_source
 from fedbus.agents.tools.sites.code_learner import CodeLearner, as_site_problem, check_options
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.participant import Participant
 from fedbus.artifacts.code_manifest import CodeManifest
 
 
@@ -43,6 +44,12 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
             f"the run has {theirs}, and this site has {ours}",
             hint=hint if wanted else "join without --code, or ask the coordinator to start the run with it",
         )
+    if fit := run.started.config.fit:
+        from fedbus.agents.tools.sites.fits.learner import FitLearner
+
+        if source:
+            raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join without --code")
+        return FitLearner(setup, run, fit)
     # The graph cannot evaluate for `load`, which may train on the examples that fedbus would hold out.
     if source and "load" in source.functions:
         return CodeLearner(setup, run, source)
@@ -55,3 +62,12 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
         return CodeLearner(setup, run, source, read_examples(setup, run))
     graph = GraphLearner(setup, run)
     return CodeLearner(setup, run, source, graph.examples, graph)
+
+
+def participant_with(setup: SiteSetup, run: SiteRun, learner: Learner) -> Participant:
+    """Return the site's participant for the result of ``open_learner``."""
+    if not run.started.config.fit:
+        return Participant(setup, run, learner)
+    from fedbus.agents.tools.sites.fits.learner import FitParticipant
+
+    return FitParticipant(setup, run, learner)

@@ -79,7 +79,8 @@ class Participant:
         control = self.parameters(spec.control)[: len(base)] if spec.control else None
         fetched = time.monotonic()
         trained = self.learner.train(base, LocalTask(spec, task.seed, check, state, control))
-        self._check_update(trained.delta)
+        if trained.sums is None:
+            self._check_update(trained.delta)
         examples = min(trained.examples, MAX_WEIGHT)
         metrics = UpdateMetrics(
             predictions=(),
@@ -99,7 +100,7 @@ class Participant:
             return TaskResult(trained.delta, metrics, np.frombuffer(trained.state or state or b"", "<f4"))
         if trained.state is not None:
             self._states.write(task.round, trained.state)
-        return TaskResult(trained.delta, metrics)
+        return TaskResult(trained.delta, metrics, sums=trained.sums)
 
     def _forget_from(self, number: int) -> None:
         """Delete the results of this round and of later ones. A coordinator that was restored repeats these rounds."""
@@ -130,7 +131,7 @@ class Participant:
             return self._measured(event, UserSums(parts=(training,)), None)
         if not isinstance(sums, UserSums):
             return Measured(_without_scores(event, sums))
-        alone = self._alone(number, check) if number and self._trains_alone else None
+        alone = self._alone(number, model, check) if number and self._trains_alone else None
         plain = self._measured(event, sums, alone)
         if training is None:
             return plain
@@ -190,8 +191,8 @@ class Participant:
         spec = spec.model_copy(update={"has_control": False, "proximal": 0.0})
         return LocalTask(spec, derived_seed(started.config.seed, self.run.site, since), check)
 
-    def _alone(self, number: int, check: Callable[[], None]) -> Score | None:
-        """Train the site's model alone up to a round, and return its score."""
+    def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
+        """Train the site's model alone up to the round of ``model``, and return its score."""
         path = self.run.folder / "alone.npz"
         done, parameters, state = self._stored_alone(path, number)
 

@@ -27,7 +27,7 @@ from fedbus.agents.tools.simulation.run import KeptModels, SimulatedRun
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
-from fedbus.agents.tools.sites.opening import open_learner
+from fedbus.agents.tools.sites.opening import open_learner, participant_with
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE
@@ -62,7 +62,8 @@ def rehearse(
             setup = SiteSetup(data[name], code=sources.code, python=sources.python)
             own = SiteRun(name, started, dataset, sources.manifest, folder / name, sites.file_of)
             with _naming(name):
-                sites.members[name] = Participant(setup, own, learners.enter_context(closing(open_learner(setup, own))))
+                learner = learners.enter_context(closing(open_learner(setup, own)))
+                sites.members[name] = participant_with(setup, own, learner)
             bus.log.append(sites.members[name].joined)
         began, cpu = time.monotonic(), time.process_time()
         finished = SimulatedRun(

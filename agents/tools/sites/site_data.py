@@ -58,7 +58,7 @@ class SiteExamples(NamedTuple):
 
 def summary_of(setup: SiteSetup) -> bytes:
     """Return the counts and sums of the training data as readable JSON. Raise SiteProblemError if there are none."""
-    with _opened(setup) as (source, _):
+    with opened_data(setup) as (source, _):
         if isinstance(source.data, Table):
             for name in setup.allowed:
                 source.data.column(name, "--allow")
@@ -75,7 +75,9 @@ def summary_of(setup: SiteSetup) -> bytes:
     return content
 
 
-def merged_schema(summaries: Mapping[str, bytes], label: str | None) -> tuple[bytes, list[str]]:
+def merged_schema(
+    summaries: Mapping[str, bytes], label: str | None, event: str | None = None
+) -> tuple[bytes, list[str]]:
     """Return the content of ``schema.json`` and the conflicts. Raise PreparationError if the summaries allow none."""
     valid = {}
     conflicts = []
@@ -93,7 +95,7 @@ def merged_schema(summaries: Mapping[str, bytes], label: str | None) -> tuple[by
         message = "; ".join(["no site has sent a usable summary of its data", *conflicts[:3]])
         raise errors.PreparationError(message, hint="each site sends one with fedbus site join --data FILE")
     try:
-        schema = merge(valid, label, conflicts.append)
+        schema = merge(valid, label, conflicts.append, event)
     except errors.PreparationError as error:
         raise errors.PreparationError(one_line(error.message), hint=error.hint) from None
     return schema.model_dump_json(indent=1).encode() + b"\n", [*map(one_line, conflicts)]
@@ -107,11 +109,11 @@ def read_examples(setup: SiteSetup, run: SiteRun) -> tuple[DecodedDataset, Decod
 
 def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     """Divide, encode, check and guard the site's data. Raise SiteProblemError if they do not fit the run."""
-    with _opened(setup) as (source, note):
+    with opened_data(setup) as (source, note):
         division = source.divided(read_split(run))
         encoder = Encoder(setup, run, source, note)
         parts = [encoder.examples(part) for part in division.parts()]
-        findings = _findings(parts, source, setup, run, note)
+        findings = checked_findings(parts, source, setup, run, note)
         split = division.split
         if len(parts) == 2 and _divides_examples(source):
             parts, split = on_known_sides(parts[0], parts[1], split)
@@ -119,18 +121,13 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         examples = guarded([part for part in parts if len(part)], setup, run, note)
         fingerprint = division.fingerprint()
     keep_split(run, split)
-    for finding in findings:
-        log.warning("%s", finding)
+    keep_findings(run, findings, fingerprint, trains=examples.has_full_class)
     if not examples.has_full_class:
         log.warning(
             "no class has %d training examples, so this site sends empty updates and no scores; to train on its data, "
             "join again with a lower --min-count",
             setup.min_count,
         )
-    doubtful = [finding for finding in findings if finding.doubtful]
-    write_atomically(run.own_findings, "".join(f"{finding.evidence}\n" for finding in doubtful).encode())
-    kinds = tuple(finding.kind for finding in doubtful)
-    Reading(fingerprint=fingerprint, findings=kinds, trains=examples.has_full_class).write(run)
 
     keys = examples.held_out_keys
     if len(keys) < 2 or not examples.has_full_class:
@@ -142,12 +139,22 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class)
 
 
+def keep_findings(run: SiteRun, findings: Sequence[Finding], fingerprint: int, *, trains: bool) -> None:
+    """Log the findings, and keep the doubtful ones in the run's folder. ``Reading`` explains the other arguments."""
+    for finding in findings:
+        log.warning("%s", finding)
+    doubtful = [finding for finding in findings if finding.doubtful]
+    write_atomically(run.own_findings, "".join(f"{finding.evidence}\n" for finding in doubtful).encode())
+    kinds = tuple(finding.kind for finding in doubtful)
+    Reading(fingerprint=fingerprint, findings=kinds, trains=trains).write(run)
+
+
 def _divides_examples(source: SiteSource) -> bool:
     """Return whether the site chooses the side of each example. Running text is divided before it has examples."""
     return source.held_out is None and not isinstance(source.data, Mapping)
 
 
-def _findings(
+def checked_findings(
     parts: Sequence[Examples], source: SiteSource, setup: SiteSetup, run: SiteRun, note: Note
 ) -> tuple[Finding, ...]:
     """Check the examples, and note their strongest inputs. Prepared data were checked when they were prepared."""
@@ -172,7 +179,7 @@ def _for_site(finding: Finding, setup: SiteSetup, *, has_schema: bool) -> Findin
 
 
 @contextmanager
-def _opened(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
+def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
     """Yield the site's data, and a function that logs each note once. Turn the readers' errors into problems."""
 
     @cache

@@ -20,6 +20,8 @@ _DESCRIBED_ELSEWHERE = frozenset({"code_digest", "images_per_user", "kind", "lab
 """Settings that the line about the model covers, or that have no effect at sites."""
 _UNUSED_OR_LONG = ("training.augmentation.", "quorum.grace_s", "quorum.extensions")
 """The tables of angles and scales for augmented photos, and deadlines that sites do not have."""
+_OF_FITS = ("sites", "quorum.", "protection.", "skip_alone")
+"""The beginnings of the only settings that a fit follows."""
 
 
 def describe_study(run: SiteRun) -> list[str]:
@@ -32,6 +34,8 @@ def _data_lines(dataset: RunDataset) -> Iterator[str]:
     table, examples = dataset.table, dataset.examples
     if table is not None:
         values = _names(table.label.classes) if isinstance(table.label, ClassLabel) else "a quantity"
+        if table.event:
+            values = f"the time until the event {quoted(table.event)}"
         yield f"label: {quoted(table.label.name)} ({values})"
         yield f"columns: {', '.join(_column_text(column) for column in table.columns)}"
     elif examples is None:
@@ -58,6 +62,10 @@ def _names(names: tuple[str, ...]) -> str:
 
 def _model_line(run: SiteRun) -> str:
     started = run.started
+    if started.config.fit:
+        return (
+            f"model: {started.config.fit}, solved from sums over the rows; the site runs nothing from the coordinator"
+        )
     size = count_of(run.manifest.trainable_count, "trained parameter")
     model = f"{quoted(run.manifest.name)} with {size} (digest {started.artifacts.sha256[:SHOWN_DIGEST]})"
     if code_digest := started.config.code_digest:
@@ -71,6 +79,8 @@ def _settings_line(config: RunConfig) -> str:
     if not config.code_digest:
         # The task type decides the batch size if the settings leave it open.
         settings["training.batch_size"] = config.steps.batch_size
+    if config.fit:
+        settings = {name: value for name, value in settings.items() if name.startswith(_OF_FITS)}
     with_values = [name for name, value in settings.items() if value is not None]
     names = [name for name in with_values if not name.startswith(_UNUSED_OR_LONG)]
     names.sort(key=lambda name: not name.startswith("params."))

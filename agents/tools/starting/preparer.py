@@ -44,6 +44,7 @@ from fedbus.agents.runtime.run_control.run_file import (
 )
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.starting.code_run import read_code, with_code
+from fedbus.agents.tools.starting.fit_run import names_fit, read_fit, with_task_type
 from fedbus.agents.tools.starting.raw_sources import check_labels, is_raw, label_held_out, prepare_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
@@ -89,6 +90,7 @@ class RunPreparer:
             RunFileError: a setting is unknown or has an invalid value.
             FedbusError: settings contradict each other, or data, model or labeller cannot be used.
         """
+        request = read_fit(request, lambda line: self._once(self._listener.note, line))
         has_visitors = request.is_live and "visitors" in request.settings
         if "classes" in request.settings.get("sources", {}) and "visitors" not in request.settings:
             raise WrongUsageError("`sources.classes` needs `visitors.places`; the data of other runs name the classes")
@@ -104,7 +106,10 @@ class RunPreparer:
         # Code that reads the data needs no datasets.
         settings = convert_counts(request.settings) if code and code.data else self.fit(request)
         conventions = request.conventions
-        if conventions.always_recommends or request.source("model"):
+        if settings.get("fit"):
+            data = sources_in(settings.get("sources", {}), request.folder).users
+            settings = with_task_type(settings, load_dataset(data, verify=False).manifest)
+        elif conventions.always_recommends or request.source("model"):
             settings = self._recommend(replace(request, settings=settings))
         resolve = resolve_choices if conventions.stores_defaults else resolve_settings
         run = resolve(settings, request.folder, request.origin)
@@ -129,7 +134,7 @@ class RunPreparer:
     def fit_shared(self, request: RunRequest) -> dict[str, Any]:
         """Fit the settings that the runs of an experiment share. Raw data stay, because runs can label differently."""
         settings = dict(request.settings)
-        if not is_raw(request.source("data")) and request.source("code") is None:
+        if not is_raw(request.source("data")) and request.source("code") is None and not names_fit(request):
             return self.fit(request)
         if not request.conventions.converts_counts:
             return settings
@@ -178,8 +183,9 @@ class RunPreparer:
     def _fitting(self, request: RunRequest, data: Path) -> dict[str, Any]:
         """Return the artifacts and the partition that a prepared dataset needs and the request lacks, by path."""
         settings, is_reluctant = request.settings, request.conventions.prefers_default_partition
-        has_artifacts, has_own_model = "artifacts" in settings["sources"], settings.get("kind") == OWN_CODE
-        is_reluctant &= request.source("code") is None
+        has_artifacts = "artifacts" in settings["sources"]
+        has_own_model = settings.get("kind") == OWN_CODE or "fit" in settings
+        is_reluctant &= request.source("code") is None and "fit" not in settings
         if is_reluctant and (has_artifacts or not (data / MANIFEST_NAME).is_file()):
             return {}
         if not (data / MANIFEST_NAME).is_file():
@@ -256,7 +262,7 @@ def check_sources(request: RunRequest) -> None:
             raise WrongUsageError(f"`sources.{name}` is only for runs at sites", hint="name them with `sites`")
         if request.source("code") is None:
             raise WrongUsageError(f"`sources.{name}` is for own code", hint="add `sources.code`")
-    if request.source("model") is None:
+    if request.source("model") is None or names_fit(request):
         return
     if request.source("artifacts"):
         raise WrongUsageError(

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES
+from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
@@ -54,6 +55,11 @@ def artifacts_for(
     dataset, _ = read_schema(like)
     build = f"fedbus artifacts build --data {like} --model MODEL --train full -o DIR"
     if model is not None:
+        if dataset.table is not None:
+            raise WrongUsageError(
+                f"a table has the models {' and '.join(FITS)}; `sources.model={model}` needs photos",
+                hint="name one of them, or leave `sources.model` out for a perceptron",
+            )
         if artifacts is not None or dataset.image is None:
             raise WrongUsageError("`sources.model` needs photos, and no `sources.artifacts`", hint=build)
         with listener.building() as stage:
@@ -72,6 +78,8 @@ def artifacts_for(
         except DataMismatchError as error:
             raise DataMismatchError(error.message, hint=f"edit the schema, or build a model for it: {build}") from None
         return artifacts
+    if dataset.table is not None and not for_code:
+        listener.note("this run trains a perceptron; `sources.model=additive` has nothing to tune, and needs no torch")
     # The graph of a table's model contains the values of its gaps, which depend on the columns and their scaling.
     key = (version("fedbus"), dataset.form, dataset.classes, dataset.table, dataset.scaling, for_code)
     folder = cache_folder() / "suggested" / hashlib.sha256(repr(key).encode()).hexdigest()[:16]

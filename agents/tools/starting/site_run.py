@@ -17,6 +17,7 @@ from fedbus.agents.runtime.own_code.source import FLOWER, Source, read_source
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.simulation.update_size import check_update_size
+from fedbus.agents.tools.starting.fit_run import prepare_fit_at_sites
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields, with_criterion
 from fedbus.artifacts.manifest import load_manifest
@@ -38,16 +39,23 @@ def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationLis
             f"a run at sites cannot have `{all_settings()[path].key}`: each site trains on all its own examples",
             hint="leave it out; a site names its data in fedbus site join",
         )
+    like = request.source("like")
+    if fit := request.settings.get("fit"):
+        if like is None:
+            raise WrongUsageError(f"the {fit} model needs a schema of the sites' tables", hint=_SCHEMA)
+        return prepare_fit_at_sites(request, like, folder)
     source = read_source(code) if (code := code_of(request)) else None
     settings, functions = settings_for_code(request, source), source.functions if source else frozenset[str]()
     has_own_model = bool(code) and settings.get("kind") == OWN_CODE
     # Find wrong settings before the slow work.
     run = resolve_choices(settings, request.folder, request.origin)
-    config, spec, like = run.config, SourcesSpec.model_validate(settings.get("sources", {})), request.source("like")
+    config, spec = run.config, SourcesSpec.model_validate(settings.get("sources", {}))
     _check_sources(spec, functions, has_own_model=has_own_model)
     if config.criterion.class_name and "evaluate" in functions:
         raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
-    fields = {"classes": ()} | (dataset_fields(like) if like else {})
+    fields: dict[str, Any] = {"classes": ()} | (dataset_fields(like) if like else {})
+    if (table := fields.get("table")) and table.event:
+        raise WrongUsageError(f"{like} has survival times, which need Cox's model", hint="use `sources.model=linear`")
     python = python_of(request)
     if code and has_own_model:
         if config.has_stop_rule and "evaluate" not in functions:

@@ -109,7 +109,7 @@ class _HelpersReplay:
             return []
         findings: list[ComparedValues] = [
             (f"{what} (inputs)", data.inputs, state.inputs_digest()),
-            (f"{what} (bytes)", data.sum.size, encoded_size(MASKED, state.plan.base_model.size // 4)),
+            (f"{what} (bytes)", data.sum.size, encoded_size(MASKED, state.plan.values)),
         ]
         if len(state.counted) < self._terms.min_users:
             findings.append((f"{what} (users)", len(state.counted), f"at least {self._terms.min_users}"))

@@ -39,6 +39,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.fits import FitProgress, FitResult
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.driver import Driver, without_waiting
 from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Objects, Replay, find_object
@@ -63,6 +64,7 @@ class DryRun(Driver):
         time: the time of its decisions.
         events: the events that it would have published.
         spec: the settings of the tasks of the round that it planned last.
+        result: the result of the fit that it has solved last.
     """
 
     def __init__(self, objects: interface.Objects, *, uses_broker: bool = False) -> None:
@@ -70,6 +72,7 @@ class DryRun(Driver):
         self.time = datetime.min.replace(tzinfo=UTC)
         self.events: list[Payload] = []
         self.spec: TaskSpec | None = None
+        self.result: FitResult | None = None
 
     async def last_event(self, aggregation: RoundAggregation) -> Payload | str | None:
         """Add a round's updates, and return the aggregator's decision, or the reason why it cannot make one."""
@@ -98,6 +101,23 @@ class DryRun(Driver):
         """Keep the settings in ``spec``, and return the reference that they would have."""
         self.spec = spec
         return _reference(memoryview(spec.model_dump_json().encode()), JSON_TYPE)
+
+    async def store_result(self, result: FitResult) -> Ref:
+        """Keep a fit's result in ``result``, and return the reference that it would have."""
+        self.result = result
+        return _reference(memoryview(result.model_dump_json().encode()), JSON_TYPE)
+
+    async def agrees_with(self, recorded: FitProgress | None, made: FitProgress | None) -> bool:
+        """Return whether a fit asks for the same sums as after the model that it has made, or has the same result."""
+        if not (recorded and recorded.result and made and made.result and self.result):
+            return recorded == made
+        try:
+            return (
+                FitResult.model_validate_json(await self.objects.get(recorded.result)).numbers()
+                == self.result.numbers()
+            )
+        except (FedbusError, ValueError):
+            return False
 
     async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
         """Return the reference that a model or a server state would have."""
@@ -374,7 +394,7 @@ class AggregatorReplay:
             compare("the model", data.model.sha256, None)
             return None
         # The privacy contains the users' reports, which follow only from the unmasked sum.
-        expected = aggregation.published(data.model, data.server_state, data.negative_variances)
+        expected = aggregation.published(data.model, data.server_state, data.negative_variances, data.fit)
         expected = expected.model_copy(update={"privacy": data.privacy})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
         compare("the event", data, expected.model_copy(update={"inputs_digest": data.inputs_digest}))
@@ -388,6 +408,8 @@ class AggregatorReplay:
             compare("the server state", state_digest(data), state_digest(made))
             compare("the privacy", data.privacy, made.privacy)
             compare("the negative variances", data.negative_variances, made.negative_variances)
+            if not without_waiting(self._driver.agrees_with(data.fit, made.fit)):
+                compare("the result of the fit", data.fit, made.fit)
         else:
             compare("the model", data.model.sha256, made)
         return expected

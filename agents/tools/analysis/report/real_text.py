@@ -105,6 +105,19 @@ def real_users_table(report: RunReport) -> TextTable:
     return TextTable(caption, ("site", "examples", "held out", "base", "together", f"{which} alone"), rows)
 
 
+def fitting_sites_table(report: RunReport) -> TextTable:
+    """Return a row for each site of a fit, with its score of the newest model and of the one that it fits alone."""
+    criterion = Criterion.parse(report.best_by)
+    measure = criterion.metric(report.metric)
+    rows = []
+    for site in report.real_users:
+        counts = [NONE if count is None else f"{count:,}" for count in (site.examples, site.held_out)]
+        scores = [measure.text(criterion.value(it) if it else None, NONE) for it in (site.together, site.alone)]
+        rows.append((site.user, *counts, *scores))
+    caption = f"{measure.name} on each site's held-out rows. Alone: the same model from the site's training rows only."
+    return TextTable(caption, ("site", "rows", "held out", "together", "alone"), rows)
+
+
 def absences(report: RunReport) -> Iterator[str]:
     """Yield a line for each user that has a problem, was excused, or has no scores."""
     for user in report.real_users:

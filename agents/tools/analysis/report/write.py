@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from html import escape
 from pathlib import Path
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.views.user_results import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.photos import Photos
@@ -33,6 +34,8 @@ async def recorded_to_view(bus: EventBus, events: Sequence[Stored]) -> bytes:
         match stored.event.data:
             case RunStarted() as data:
                 refs[data.artifacts.sha256] = data.artifacts
+            case ModelPublished(fit=FitProgress(result=Ref() as result)):
+                refs[result.sha256] = result
             case ModelEvaluated() as data if data.details:
                 refs[data.details.sha256] = data.details
     objects = []
@@ -86,6 +89,13 @@ def write_report(
     return [json_path, html_path]
 
 
+def write_site_report(run: str, site: str, recording: bytes, out_dir: Path) -> None:
+    """Write the report.html of a site, whose ``recorded_to_view`` lacks the events of the other sites."""
+    if VIEWER.is_file():
+        page = render_html(VIEWER.read_text(encoding="utf-8"), run, [recording], site=site)
+        (out_dir / "report.html").write_text(page, encoding="utf-8")
+
+
 def render_html(
     viewer: str,
     title: str,
@@ -93,6 +103,7 @@ def render_html(
     measured: UserSummary | None = None,
     photos: Photos | None = None,
     table: bytes = b"",
+    site: str = "",
 ) -> str:
     """Return the viewer's HTML with the recordings embedded. ``write_report`` describes the other arguments."""
     parts = [("fedbus", run) for run in runs]
@@ -102,6 +113,8 @@ def render_html(
         parts.append(("fedbus-photos", photos.model_dump_json().encode()))
     if table:
         parts.append(("fedbus-rounds", table))
+    if site:
+        parts.append(("fedbus-site", site.encode()))
     data = "\n".join(
         f'<script type="application/{kind}">{base64.b64encode(part).decode()}</script>' for kind, part in parts
     )

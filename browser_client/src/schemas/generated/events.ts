@@ -51,6 +51,12 @@ export const PROBLEMS = {
   kept: 'it keeps its scores to itself',
   too_few: 'it has too few held-out examples to share scores, or its own code reports too few',
   no_evaluate: 'its code has no function evaluate',
+  one_class: 'all its rows have the same class',
+  no_events: 'none of its rows has an event',
+  negative_time: 'it has a negative time',
+  few_rows: 'it has too few usable rows for so many coefficients',
+  few_cases: 'it has fewer events, or rows of a class, than its --min-count',
+  many_steps: 'it has answered as many steps as its rules allow',
 };
 /** Why a real user's scores may mean little. */
 export const DOUBTS = {
@@ -61,6 +67,8 @@ export const DOUBTS = {
   time: 'its held-out examples lie between training examples in time, so its scores may be too high',
   leak: 'an input gives the label away in its data, so its scores may be too high; its own log names the input',
   other_finding: 'the check of its data has found a reason to doubt its scores, which its own log shows',
+  few_rows: 'it has too few usable rows for so many coefficients, so the fit leaves it out',
+  few_cases: 'it has fewer events, or rows of a class, than its --min-count, so the fit leaves it out',
 };
 /** The `rounds` of a run that goes on until it is cancelled. */
 export const NO_LAST_ROUND = 1_000_000;
@@ -124,6 +132,10 @@ export type Score = Checked<typeof Score>;
 export const Halves = record({ selection: Score, report: Score });
 export type Halves = Checked<typeof Halves>;
 
+/** Held-out rows with similar predictions. */
+export const CalibrationGroup = record({ outcome: integer(0), rows: integer(0), predicted: real, observed: real });
+export type CalibrationGroup = Checked<typeof CalibrationGroup>;
+
 /** The evaluator measured a model on the held-out examples, and compared it with the run's base model. */
 export const ModelEvaluated = record({
   run: text(),
@@ -136,6 +148,7 @@ export const ModelEvaluated = record({
   best_by: withDefault(text(), 'accuracy'),
   users: withDefault(list(text()), []),
   by_code: withDefault(flag, false),
+  calibration: optional(list(CalibrationGroup)),
 });
 export type ModelEvaluated = Checked<typeof ModelEvaluated>;
 
@@ -151,6 +164,10 @@ export const RoundPrivacy = record({
 });
 export type RoundPrivacy = Checked<typeof RoundPrivacy>;
 
+/** What a fit needs after a model, or its result. */
+export const FitProgress = record({ sums: integer(0), result: optional(Ref) });
+export type FitProgress = Checked<typeof FitProgress>;
+
 /** The aggregator combined the updates of a round into the new global model. */
 export const ModelPublished = record({
   run: text(),
@@ -158,6 +175,7 @@ export const ModelPublished = record({
   model: Ref,
   updates: integer(0),
   privacy: optional(RoundPrivacy),
+  fit: optional(FitProgress),
 });
 export type ModelPublished = Checked<typeof ModelPublished>;
 
@@ -196,6 +214,7 @@ export const RoundPlanned = record({
   learning_rate: real,
   server_state: optional(Ref),
   protection: optional(RoundProtection),
+  sums: withDefault(integer(0), 0),
 });
 export type RoundPlanned = Checked<typeof RoundPlanned>;
 
@@ -297,6 +316,7 @@ export const RunStarted = record({
   simulated: optional(Simulated),
   attackers: withDefault(list(text()), []),
   forked_from: optional(ForkedFrom),
+  fit: optional(FitProgress),
 });
 export type RunStarted = Checked<typeof RunStarted>;
 
@@ -353,6 +373,20 @@ export const UpdateSubmitted = record({
 });
 export type UpdateSubmitted = Checked<typeof UpdateSubmitted>;
 
+/** One line of the table that describes the rows of a fit. */
+export const Characteristic = record({
+  column: text(),
+  level: withDefault(text(), ''),
+  rows: integer(0),
+  mean: optional(real),
+  deviation: optional(real),
+});
+export type Characteristic = Checked<typeof Characteristic>;
+
+/** The rows that a fit has used, at one site or at all. */
+export const RowsDescription = record({ rows: integer(0), incomplete: integer(0), lines: list(Characteristic) });
+export type RowsDescription = Checked<typeof RowsDescription>;
+
 /** A real user has measured a round's model on its own held-out examples, or there is a reason why it has not. */
 export const UserEvaluated = record({
   run: text(),
@@ -362,6 +396,7 @@ export const UserEvaluated = record({
   score: optional(Score),
   alone: optional(Score),
   problem: optional(text()),
+  description: optional(RowsDescription),
 });
 export type UserEvaluated = Checked<typeof UserEvaluated>;
 
@@ -374,7 +409,7 @@ export const UserJoined = record({
   problem: optional(text()),
   column: withDefault(text(), ''),
   doubts: withDefault(list(literal('changed_data', 'no_full_class', 'persons', 'copies', 'time', 'leak',
-    'other_finding')), []),
+    'other_finding', 'few_rows', 'few_cases')), []),
 });
 export type UserJoined = Checked<typeof UserJoined>;
 

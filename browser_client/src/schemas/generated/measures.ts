@@ -23,4 +23,5 @@ export const TRAITS = {
   text: { classes: true, named_classes: false, quantity: false, images: false, subject: 'continues texts' },
   code: { classes: false, named_classes: false, quantity: false, images: false, subject: 'own code' },
   regression: { classes: false, named_classes: false, quantity: true, images: false, subject: 'estimates a quantity' },
+  survival: { classes: false, named_classes: false, quantity: false, images: false, subject: 'survival times' },
 };

@@ -2,6 +2,7 @@
 /** Results by class, by user and of sweeps. */
 import { type Checked, flag, integer, list, listOr, literal, optional, real, record, text,
   withDefault } from '../checks';
+import { RowsDescription } from './events';
 
 /** Examples of visitors that fill a pool of rounds. */
 export const POOLED_EXAMPLES = 50;
@@ -43,6 +44,37 @@ export type ClassScores = Checked<typeof ClassScores>;
  * calls it `EvaluationDetails`. */
 export const Details = record({ classes: list(text(), 1), base: ClassScores, updated: ClassScores });
 export type Details = Checked<typeof Details>;
+
+/** An estimate in the units of its column: a change of the log-odds, the quantity or the log-hazard. */
+export const Effect = record({
+  kind: literal('intercept', 'slope', 'level', 'knot'),
+  outcome: text(),
+  column: text(),
+  level: text(),
+  reference: text(),
+  unit: text(),
+  usual_step: real,
+  estimate: real,
+  standard_error: real,
+  low: real,
+  high: real,
+  p_value: optional(real),
+});
+export type Effect = Checked<typeof Effect>;
+
+/** The estimates of a converged fit, and what its report says about them. */
+export const FitResult = record({
+  title: text(),
+  method: text(),
+  family: literal('classes', 'quantity', 'survival'),
+  classes: list(text()),
+  ratio: text(),
+  predicts: text(),
+  description: RowsDescription,
+  effects: list(Effect),
+  notes: list(text()),
+});
+export type FitResult = Checked<typeof FitResult>;
 
 /** The distribution of the users' accuracies with one model. */
 export const Distribution = record({

@@ -60,6 +60,7 @@ export const QuantityLabel = record({
   name: text(),
   low: real,
   high: real,
+  event: withDefault(text(), ''),
   levels: list(real),
   unit: withDefault(text(), ''),
 });

@@ -1,0 +1,80 @@
+"""Compare predictions with outcomes in groups of held-out rows, and pool the groups of several sites."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.fits.families import log_probabilities
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.study import Rows
+from fedbus.agents.core.fits.survival import observed_risk
+from fedbus.agents.core.schemas.fits import CALIBRATION_GROUPS, CalibrationGroup
+from fedbus.agents.core.schemas.results import LARGEST_COUNT
+
+Observer = Callable[[NDArray[np.intp]], float]
+"""Returns the observed outcome of the rows with these indices."""
+_FEWEST_ROWS = 10
+"""The outcome of a smaller group is mostly chance."""
+
+
+def calibration_of(rows: Rows, predictors: Floats, min_count: int = 1) -> tuple[CalibrationGroup, ...]:
+    """Return the groups for classes or a quantity. Of two classes, only the second one gets groups."""
+    label = rows.study.label
+    if not label.levels:
+        estimates = label.centre + label.spread * predictors[0]
+        return tuple(_groups(0, estimates, _mean_of(rows.labels), min_count))
+    probabilities = np.exp(log_probabilities(predictors))
+    groups: list[CalibrationGroup] = []
+    for outcome in [1] if rows.study.outputs == 1 else range(len(label.levels)):
+        groups += _groups(outcome, probabilities[outcome], _mean_of(rows.labels == outcome), min_count)
+    return tuple(groups)
+
+
+def calibration_of_risks(rows: Rows, risks: Floats, min_count: int) -> tuple[CalibrationGroup, ...]:
+    """Return the groups for survival times, given each row's predicted risk until the horizon."""
+    return tuple(_groups(0, risks, lambda group: observed_risk(rows[group]), min_count))
+
+
+def _mean_of(outcomes: Floats) -> Observer:
+    return lambda group: float(outcomes[group].mean())
+
+
+def _groups(outcome: int, predicted: Floats, observe: Observer, min_count: int) -> Iterator[CalibrationGroup]:
+    count = min(CALIBRATION_GROUPS, len(predicted) // max(min_count, _FEWEST_ROWS))
+    for group in np.array_split(np.argsort(predicted, kind="stable"), count) if count else ():
+        mean = float(predicted[group].mean())
+        yield CalibrationGroup(outcome=outcome, rows=len(group), predicted=mean, observed=observe(group))
+
+
+def pooled_calibration(groups: Iterable[CalibrationGroup]) -> tuple[CalibrationGroup, ...]:
+    """Merge groups with neighbouring predictions into about equally large ones."""
+    by_outcome = defaultdict[int, list[CalibrationGroup]](list)
+    for group in sorted(groups, key=lambda group: (group.outcome, group.predicted)):
+        by_outcome[group.outcome].append(group)
+    return tuple(_merged(part) for ordered in by_outcome.values() for part in _neighbours(ordered))
+
+
+def _neighbours(ordered: list[CalibrationGroup]) -> list[list[CalibrationGroup]]:
+    rows = sum(group.rows for group in ordered)
+    parts = defaultdict[int, list[CalibrationGroup]](list)
+    rows_before = 0
+    for group in ordered:
+        middle = rows_before + group.rows // 2
+        parts[CALIBRATION_GROUPS * middle // rows].append(group)
+        rows_before += group.rows
+    return list(parts.values())
+
+
+def _merged(groups: list[CalibrationGroup]) -> CalibrationGroup:
+    rows = [group.rows for group in groups]
+    return CalibrationGroup(
+        outcome=groups[0].outcome,
+        rows=min(sum(rows), LARGEST_COUNT),
+        predicted=math.fsum(group.rows * group.predicted for group in groups) / sum(rows),
+        observed=math.fsum(group.rows * group.observed for group in groups) / sum(rows),
+    )

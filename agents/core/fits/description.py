@@ -1,0 +1,165 @@
+"""Describe rows by counts and sums. Each update begins with them, so the aggregator notices when the rows change."""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.knots import grid_of
+from fedbus.agents.core.fits.study import MISSING, Study, Variable
+from fedbus.agents.core.schemas.fits import Characteristic, RowsDescription
+
+_ROUNDING = 1e-9
+"""A smaller variance, in squared spreads, comes from the rounding of the sums."""
+_FLAG_TOLERANCE = 1e-6
+"""Prepared examples are standardised float32, so their 0 and 1 are only so exact."""
+_LONGEST_NAME = 200
+"""Characters of a column or a level that a description keeps, because events contain it."""
+
+
+class Totals(NamedTuple):
+    """Counts of owners and of rows.
+
+    Attributes:
+        refusing: owners whose rules forbid a step.
+        abstaining: owners whose rules allow no sums, because they have too few rows.
+        incomplete: rows that are left out because of a gap.
+    """
+
+    refusing: int = 0
+    abstaining: int = 0
+    owners: int = 0
+    rows: int = 0
+    incomplete: int = 0
+
+
+class Tally(NamedTuple):
+    """The sums of one variable.
+
+    Attributes:
+        merging: the owners whose rules may have changed its values.
+        gaps: the rows without a value, including those that are left out.
+        filled, total, squares: the count, the sum and the sum of squares of its standardised numbers.
+        counts: the rows with each level, or those at each point of a number's grid.
+    """
+
+    variable: Variable
+    merging: float
+    gaps: float
+    filled: float
+    total: float
+    squares: float
+    counts: Floats
+
+    @property
+    def mean(self) -> float:
+        """The mean of a number, in its own unit."""
+        return self.variable.centre + self.variable.spread * self.total / max(1, self.filled)
+
+    @property
+    def deviation(self) -> float:
+        """The standard deviation of a number's sample. It is exactly 0 for a constant."""
+        if self.filled < 2:
+            return 0.0
+        variance = (self.squares - self.total * self.total / self.filled) / (self.filled - 1)
+        return self.variable.spread * math.sqrt(variance) if variance > _ROUNDING else 0.0
+
+    @property
+    def is_flag(self) -> bool:
+        """Whether all numbers are 0 or 1, as far as sums show that."""
+        variance = self.deviation * self.deviation * (self.filled - 1) / max(1, self.filled)
+        has_such_variance = abs(variance - self.mean * (1 - self.mean)) < _FLAG_TOLERANCE * min(1, 1000 * variance)
+        return self.variable.is_yes_no or has_such_variance
+
+    @property
+    def present_levels(self) -> list[int]:
+        """The indices of the levels that have rows."""
+        return [index for index, count in enumerate(self.counts) if count > 0]
+
+
+_SINGLE_SUMS = len(Tally._fields) - 2
+"""The fields of a ``Tally`` between its variable and its counts."""
+
+
+def count_lengths(study: Study, *, has_grids: bool) -> list[int]:
+    """Return the length of ``Tally.counts`` for each variable. Only inputs have a grid."""
+    lengths = [len(variable.levels) for variable in study.variables]
+    for index, variable in enumerate(study.inputs):
+        if has_grids and not variable.levels:
+            lengths[index] = len(grid_of(variable))
+    return lengths
+
+
+def description_length(study: Study, *, has_grids: bool) -> int:
+    """Return the length of ``Description.packed``."""
+    return len(Totals._fields) + sum(_SINGLE_SUMS + length for length in count_lengths(study, has_grids=has_grids))
+
+
+@dataclass(frozen=True)
+class Description:
+    """The counts and sums of one owner's rows, or of all rows. ``tallies`` has one for each variable."""
+
+    study: Study
+    totals: Totals
+    tallies: tuple[Tally, ...]
+
+    @classmethod
+    def unpacked(cls, sums: Floats, study: Study, *, has_grids: bool) -> Description:
+        """Read the result of ``packed`` at the beginning of some sums."""
+        first = len(Totals._fields)
+        totals = Totals(*map(round, sums[:first]))
+        tallies = []
+        for variable, length in zip(study.variables, count_lengths(study, has_grids=has_grids), strict=True):
+            own = sums[first : first + _SINGLE_SUMS + length]
+            tallies.append(Tally._make([variable, *own[:_SINGLE_SUMS].tolist(), own[_SINGLE_SUMS:]]))
+            first += len(own)
+        return cls(study, totals, tuple(tallies))
+
+    def packed(self) -> Floats:
+        """Return the totals, and then the sums of each variable."""
+        of_variables = [np.append(tally[1:-1], tally.counts) for tally in self.tallies]
+        return np.concatenate([self.totals, *of_variables])
+
+    @property
+    def digest(self) -> str:
+        """A text that changes with the rows. An owner that has none to add may come and go."""
+        sums = [np.append([tally.filled, tally.total, tally.squares], tally.counts) for tally in self.tallies]
+        return hashlib.sha256(np.concatenate(sums).astype("<f8").tobytes()).hexdigest()
+
+    @property
+    def inputs(self) -> tuple[Tally, ...]:
+        """The tallies of the inputs."""
+        return self.tallies[: len(self.study.inputs)]
+
+    @property
+    def label(self) -> Tally:
+        """The tally of the label."""
+        return self.tallies[len(self.study.inputs)]
+
+    def for_report(self) -> RowsDescription:
+        """Return the table that a paper begins with."""
+        tallies = (*self.tallies[len(self.inputs) :], *self.inputs)
+        lines = tuple(line for tally in tallies for line in self._lines(tally))
+        return RowsDescription(rows=self.totals.rows, incomplete=self.totals.incomplete, lines=lines)
+
+    def _lines(self, tally: Tally) -> Iterator[Characteristic]:
+        variable = tally.variable
+        column = variable.name[:_LONGEST_NAME]
+        for index in tally.present_levels if variable.levels else ():
+            level = variable.levels[index][:_LONGEST_NAME]
+            yield Characteristic(column=column, level=level, rows=round(tally.counts[index]))
+        if tally.filled and not variable.levels:
+            if tally.is_flag:
+                yield Characteristic(column=column, level=variable.text(1), rows=round(tally.mean * tally.filled))
+            else:
+                yield Characteristic(
+                    column=column, rows=round(tally.filled), mean=tally.mean, deviation=tally.deviation
+                )
+        if gaps := self.totals.rows - round(tally.filled):
+            yield Characteristic(column=column, level=MISSING, rows=gaps)

@@ -1,0 +1,167 @@
+"""Express the coefficients of a converged model in the units of its columns, with intervals and p-values."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from decimal import Decimal
+from typing import Literal, NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.algebra import dot, quadratic
+from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
+from fedbus.agents.core.fits.description import Description, Tally
+from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.newton import Step
+from fedbus.agents.core.fits.study import MISSING, Variable
+from fedbus.agents.core.schemas.fits import Effect
+
+_UPPER_QUANTILE = 0.975
+_NORMAL_QUANTILE = 1.959963984540054
+"""The upper limit of a 95 % interval, as a probability and in standard errors."""
+
+
+class _Contrast(NamedTuple):
+    """A weighted sum of one output's coefficients, with the weights by column. ``Effect`` explains the other fields."""
+
+    weights: dict[int, float]
+    kind: Literal["intercept", "slope", "level", "knot"]
+    variable: Variable
+    level: str = ""
+    reference: str = ""
+    usual_step: float = 1.0
+
+
+class _Normal:
+    """The distribution of an estimate, in standard errors."""
+
+    quantile = _NORMAL_QUANTILE
+
+    def p_value(self, distance: float) -> float:
+        return math.erfc(distance / math.sqrt(2))
+
+
+class _Student(_Normal):
+    """The same if the standard error is estimated from residuals."""
+
+    def __init__(self, freedom: float) -> None:
+        # Imported here, because scipy loads slowly.
+        from scipy.special import stdtr, stdtrit
+
+        self._below = stdtr
+        self._freedom = freedom
+        self.quantile = float(stdtrit(freedom, _UPPER_QUANTILE))
+
+    def p_value(self, distance: float) -> float:
+        return float(2 * self._below(self._freedom, -distance))
+
+
+def effects_of(model: TableModel, description: Description, step: Step) -> Iterator[Effect]:
+    """Yield the effects of a model after its last step, one output after the other."""
+    assert model.basis is not None
+    label = model.study.label
+    rows = description.totals.rows
+    coefficients = model.vector
+    covariance = step.covariance
+    distribution = _Normal()
+    if family_of(model.study).is_least_squares:
+        coefficients *= label.spread
+        coefficients[0] += label.centre
+        covariance = covariance * (step.residual_variance(rows) * label.spread * label.spread)
+        distribution = _Student(max(1.0, rows - step.freedom))
+
+    contrasts = list(_contrasts(model.basis, description))
+    for output, outcome in enumerate(label.levels[1:] or [label.name]):
+        for contrast in contrasts:
+            columns = np.array(list(contrast.weights)) + output * model.basis.width
+            weights = np.array(list(contrast.weights.values()))
+            estimate = dot(weights, coefficients[columns])
+            error = math.sqrt(max(0.0, quadratic(covariance[np.ix_(columns, columns)], weights)))
+            has_test = error > 0 and not model.smoothing
+            yield Effect(
+                kind=contrast.kind,
+                outcome=outcome,
+                column=contrast.variable.name,
+                level=contrast.level,
+                reference=contrast.reference,
+                unit=contrast.variable.unit,
+                usual_step=contrast.usual_step,
+                estimate=estimate,
+                standard_error=error,
+                low=estimate - distribution.quantile * error,
+                high=estimate + distribution.quantile * error,
+                p_value=distribution.p_value(abs(estimate) / error) if has_test else None,
+            )
+
+
+def _contrasts(basis: Basis, description: Description) -> Iterator[_Contrast]:
+    if basis.has_intercept:
+        yield _intercept(basis)
+    for term, span in basis.spans():
+        tally = description.inputs[term.input]
+        match term:
+            case Slope():
+                yield _of_slope(term, span.start, tally)
+            case Levels():
+                yield from _of_levels(term, span.start, tally.variable)
+            case Curve():
+                yield from _of_curve(term, span.start, tally.variable)
+
+
+def _intercept(basis: Basis) -> _Contrast:
+    """Return the predictor of a row that has 0 for each slope, and the reference of each other term."""
+    weights = {0: 1.0}
+    for term, span in basis.spans():
+        match term:
+            case Slope():
+                weights[span.start] = -term.centre / term.spread
+            case Levels() if term.reference in term.levels:
+                weights[span.start + term.levels.index(term.reference)] = 1.0
+            case Curve():
+                weights[span.start + _reference_knot(term)] = 1.0
+    return _Contrast(weights, "intercept", Variable(name=""))
+
+
+def _of_slope(term: Slope, column: int, tally: Tally) -> _Contrast:
+    variable = tally.variable
+    weights = {column: 1 / term.spread}
+    if tally.is_flag:
+        return _Contrast(weights, "level", variable, variable.text(1), variable.text(0))
+    # A deviation from 0.32 to 3.2 gets the step 1.
+    exponent = Decimal(term.spread * math.sqrt(10)).adjusted()
+    return _Contrast(weights, "slope", variable, usual_step=float(f"1e{exponent}"))
+
+
+def _of_levels(term: Levels, first: int, variable: Variable) -> Iterator[_Contrast]:
+    columns = {level: first + index for index, level in enumerate(term.levels)}
+    of_reference = {columns.pop(term.reference): -1.0} if term.reference in columns else {}
+    reference = variable.text(term.reference)
+    for level, column in columns.items():
+        yield _Contrast({column: 1.0, **of_reference}, "level", variable, variable.text(level), reference)
+
+
+def _is_flag(term: Curve) -> bool:
+    return term.knots == (0, 1)
+
+
+def _reference_knot(term: Curve) -> int:
+    return 0 if _is_flag(term) else term.median
+
+
+def _of_curve(term: Curve, first: int, variable: Variable) -> Iterator[_Contrast]:
+    base = _reference_knot(term)
+    reference = variable.text(term.knots[base])
+
+    def above_reference(knot: int) -> dict[int, float]:
+        return {first + base: 0.0} if knot == base else {first + knot: 1.0, first + base: -1.0}
+
+    if _is_flag(term):
+        yield _Contrast(above_reference(1), "level", variable, variable.text(1), reference)
+    elif len(term.knots) > 1:
+        for index, knot in enumerate(term.knots):
+            yield _Contrast(above_reference(index), "knot", variable, variable.text(knot), reference)
+    if term.has_flag:
+        weights = {first + len(term.knots): 1.0, **above_reference(term.median)}
+        yield _Contrast(weights, "level", variable, MISSING, reference)

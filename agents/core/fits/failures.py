@@ -1,0 +1,152 @@
+"""Explain why a fit has no result, and name the column that is the cause. Each message says what to do."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from fedbus.agents.core.fits.algebra import applied, inverse
+from fedbus.agents.core.fits.basis import Levels
+from fedbus.agents.core.fits.derivatives import Derivatives
+from fedbus.agents.core.fits.description import Description, Tally
+from fedbus.agents.core.fits.interface import FitFailedError, Floats
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.notes import gaps_in_words
+from fedbus.agents.core.fits.study import Study
+from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, MAX_FIT_CLASSES
+from fedbus.data.wording import count_of, quoted, some_of
+
+_NOTABLE_SHARE = 1e-3
+"""A column takes part in a linear dependence if it adds more than this share of the dependent column's size."""
+_NO_INFORMATION = 1e-6
+"""A smaller entry on the diagonal of the Hessian is the rounding of 0."""
+
+
+def check_size(study: Study, coefficients: int) -> None:
+    """Raise FitFailedError if a model has too many classes or coefficients."""
+    classes = len(study.label.levels)
+    if classes > MAX_FIT_CLASSES:
+        raise FitFailedError(
+            f"the label {study.label.name} has {classes:,} classes, and the limit is {MAX_FIT_CLASSES}; merge some, "
+            "or use the perceptron"
+        )
+    if coefficients > MAX_COEFFICIENTS:
+        widest = max(study.inputs, key=lambda variable: len(variable.levels))
+        example = f", such as {quoted(widest.name)} with its {len(widest.levels)} categories" if widest.levels else ""
+        raise FitFailedError(
+            f"the model needs {coefficients:,} coefficients, and the limit is {MAX_COEFFICIENTS:,}; leave columns "
+            f"out{example}"
+        )
+
+
+def check_rows(description: Description) -> None:
+    """Raise FitFailedError if there are no rows, or if their labels leave nothing to learn."""
+    label = description.label
+    event = description.study.event
+    if description.totals.rows <= 0:
+        raise too_few_rows(description, "no rows are left")
+    if event and not description.tallies[-1].total:
+        raise FitFailedError(f"no row has an event; write 1 or yes in {quoted(event.name)} where it has happened")
+    if len(label.present_levels) < 2 and not label.deviation:
+        raise FitFailedError(f"the label {quoted(label.variable.name)} is the same in all rows; choose another one")
+
+
+def too_few_rows(description: Description, problem: str) -> FitFailedError:
+    """Return an error that says where the rows were lost."""
+    parts = [problem]
+    if description.totals.incomplete:
+        parts.append(f"the fit leaves out {gaps_in_words(description)}")
+    if sites := description.totals.abstaining:
+        parts.append(f"{count_of(sites, 'site')} sent no sums, for lack of rows, of events or of rows in a class")
+    return FitFailedError("; ".join([*parts, "leave columns out, or add rows"]))
+
+
+def constant(tallies: Sequence[Tally], description: Description) -> FitFailedError:
+    """Return the error for inputs that have a single value."""
+    names = some_of([quoted(tally.variable.name) for tally in tallies], 10)
+    rows = f"all {description.totals.rows:,} complete rows"
+    if any(tally.merging for tally in tallies):
+        rows += ", once the sites have merged values with fewer than --min-count rows"
+    if len(tallies) == 1:
+        return FitFailedError(f"the column {names} is constant in {rows}; leave it out")
+    return FitFailedError(f"the columns {names} are constant in {rows}; leave them out")
+
+
+def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError:
+    """Return the error for a Hessian whose column ``index`` is a combination of the earlier ones."""
+    if model.steps or model.smoothing:
+        # The first Hessian was regular, so the weights of some rows have vanished since.
+        return diverging(model, strongest_column(model, model.vector))
+    names = _column_names(model)
+    partners = [names[partner] for partner in _partners(sums.hessian, index) if names[partner]]
+    if model.study.event and not partners:
+        return FitFailedError(
+            f"the column {names[index]} is constant within each site, and each site has its own baseline hazard; "
+            "leave the column out"
+        )
+    others = some_of(list(dict.fromkeys(partners))) or "a constant"
+    return FitFailedError(
+        f"the column {names[index]} follows exactly from {others}, so the model cannot tell them apart; leave one out"
+    )
+
+
+def _partners(hessian: Floats, index: int) -> list[int]:
+    """Return the earlier columns from which a column follows."""
+    if index == 0 or hessian[index, index] < _NO_INFORMATION:
+        return []
+    weights = applied(inverse(hessian[:index, :index]), hessian[index, :index])
+    shares = np.abs(weights) * np.sqrt(hessian.diagonal()[:index] / hessian[index, index])
+    return [column for column, share in enumerate(shares) if share > _NOTABLE_SHARE]
+
+
+def diverging(model: TableModel, column: str) -> FitFailedError:
+    """Return the error for a coefficient that keeps growing."""
+    return FitFailedError(
+        f"the fit does not converge, because the coefficient of {column} keeps growing. {_on_separation(model)}"
+    )
+
+
+def refused(model: TableModel) -> FitFailedError:
+    """Return the error for a step that the rules of sites forbid."""
+    return FitFailedError(
+        f"the fit does not converge within the sites' rules: the coefficient of {model.suspect} is so large that a "
+        f"step would rest on fewer than --min-count rows of a site. {_on_separation(model)}"
+    )
+
+
+def _on_separation(model: TableModel) -> str:
+    has_alternative = not (model.study.event or model.smoothing)
+    alternative = ", or use --model additive" if has_alternative else ""
+    return (
+        "That column seems to predict some rows perfectly (separation). Leave it out, or merge its rare "
+        f"categories{alternative}"
+    )
+
+
+def restless() -> FitFailedError:
+    """Return the error for rows that have changed too often."""
+    return FitFailedError(
+        f"the fit has begun {MAX_ATTEMPTS} times, because sites left, returned or changed their rows; start another "
+        "run with the sites that stay connected, or without --quorum"
+    )
+
+
+def strongest_column(model: TableModel, values: Floats) -> str:
+    """Return the name of the column with the largest of these values, of which each coefficient has one."""
+    named = [(abs(value), name) for value, name in zip(values.tolist(), _column_names(model), strict=True) if name]
+    return max(named, default=(0.0, ""))[1]
+
+
+def _column_names(model: TableModel) -> list[str]:
+    """Return the quoted column of each coefficient, with its category. The intercept has an empty name."""
+    if model.basis is None:
+        return []
+    names = [""] if model.basis.has_intercept else []
+    for term in model.basis.terms:
+        variable = model.study.inputs[term.input]
+        if isinstance(term, Levels):
+            names += [f"{quoted(variable.name)} = {quoted(variable.text(level))}" for level in term.levels]
+        else:
+            names += [quoted(variable.name)] * term.width
+    return names * model.study.outputs

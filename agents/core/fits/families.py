@@ -1,0 +1,93 @@
+"""Compute the sums of a Newton step for each kind of label. Owners run this, so its last bits may vary."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import combinations_with_replacement
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.basis import Basis
+from fedbus.agents.core.fits.derivatives import Derivatives, Support
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.study import Rows, Study
+from fedbus.agents.core.fits.survival import cox_derivatives
+from fedbus.agents.core.schemas.fits import FamilyName
+
+
+def logits_of(predictors: Floats) -> Floats:
+    """Return the logits of all classes [classes, n]. Those of the reference class are 0."""
+    return np.vstack([np.zeros(predictors.shape[1]), predictors])
+
+
+def log_probabilities(predictors: Floats) -> Floats:
+    """Return the logarithm of each class's probability [classes, n]."""
+    logits = logits_of(predictors)
+    logits -= logits.max(axis=0)
+    return np.asarray(logits - np.log(np.exp(logits).sum(axis=0)))
+
+
+def _logistic_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
+    outputs = rows.study.outputs
+    total = Derivatives.zeros(len(coefficients))
+    by_classes = total.hessian.reshape(outputs, basis.width, outputs, basis.width)
+    for block, design in basis.blocks(rows):
+        predictors = coefficients.reshape(outputs, -1) @ design
+        logs = log_probabilities(predictors)
+        is_label = np.arange(outputs + 1)[:, None] == block.labels
+        probabilities = np.exp(logs[1:])
+        variances = probabilities * (1 - probabilities)
+        support.add(variances, predictors)
+        total.deviance -= 2 * float((logs * is_label).sum())
+        total.gradient += ((is_label[1:] - probabilities) @ design.T).ravel()
+        for first, second in combinations_with_replacement(range(outputs), 2):
+            if first == second:
+                by_classes[first, :, first] += _weighted_squares(design, variances[first])
+            else:
+                by_classes[first, :, second] -= _weighted_squares(design, probabilities[first] * probabilities[second])
+                by_classes[second, :, first] = by_classes[first, :, second]
+    return total
+
+
+def _weighted_squares(design: Floats, weights: Floats) -> Floats:
+    # numpy computes only one triangle if it multiplies a matrix by its own transpose.
+    weighted = design * np.sqrt(weights)
+    return weighted @ weighted.T
+
+
+def _least_squares_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
+    total = Derivatives.zeros(len(coefficients))
+    for block, design in basis.blocks(rows):
+        residuals = rows.study.label.standardised(block.labels) - coefficients @ design
+        # No model changes the weight of a row here, so none is extreme.
+        support.add(np.ones((1, len(block))), np.zeros((1, len(block))))
+        total += Derivatives(float(residuals @ residuals), design @ residuals, design @ design.T)
+    return total
+
+
+class Family(NamedTuple):
+    """What depends on the kind of the label.
+
+    Attributes:
+        derivatives: returns the sums of rows at some coefficients, and adds the rows to a ``Support``.
+        ratio: the name of the exponential of a coefficient.
+        is_least_squares: whether one step is exact, and the residuals decide the standard errors.
+    """
+
+    derivatives: Callable[[Rows, Basis, Floats, Support], Derivatives]
+    ratio: str
+    is_least_squares: bool = False
+    has_intercept: bool = True
+
+
+_FAMILIES: dict[FamilyName, Family] = {
+    "classes": Family(_logistic_derivatives, "odds ratio"),
+    "quantity": Family(_least_squares_derivatives, "", is_least_squares=True),
+    "survival": Family(cox_derivatives, "hazard ratio", has_intercept=False),
+}
+
+
+def family_of(study: Study) -> Family:
+    """Return the family that a study's label demands."""
+    return _FAMILIES[study.family]

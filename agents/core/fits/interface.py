@@ -1,0 +1,70 @@
+"""Define the interface of a fit, and the integers in which its sums travel."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol, TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.strategies.strategy import StrategyBrokenError
+from fedbus.bus.errors import FedbusError
+
+Floats = NDArray[np.float64]
+Integers = NDArray[np.int64]
+Examples = TypeVar("Examples", contravariant=True)
+
+UNIT = 2.0**32
+"""The integer that stands for 1. Sums of standardised values then have nine decimals."""
+LARGEST_TOTAL = 2.0**30
+"""Largest magnitude of a sum over all owners. It leaves one of the 64 bits free, by which a wrong total shows."""
+
+
+class FitFailedError(StrategyBrokenError):
+    """The rows determine no `linear` or `additive` model. The message names the cause, which is usually a column.
+
+    Remove that column from the schema, or merge its rare categories, and start another run.
+    """
+
+    code = "fit_failed"
+
+
+class SumsTooLargeError(FedbusError):
+    """A sum of a fit exceeds 64 bits, because a number lies thousands of standard deviations from its column's mean.
+
+    Correct that number. If it stands for a gap, empty the cell.
+    """
+
+    code = "sums_too_large"
+
+
+class Solved(NamedTuple):
+    """The next model of a fit, with the number of sums that it asks for, or else with the result."""
+
+    model: bytes
+    sums: int = 0
+    result: FitResult | None = None
+
+
+class Fit(Protocol[Examples]):
+    """A pair of functions without side effects. A model has all that the fit keeps between two rounds."""
+
+    def sums(self, examples: Examples, model: bytes) -> Floats:
+        """Return what an owner answers to a model."""
+
+    def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
+        """Return the next model, with the same bits on every processor. Raise FitFailedError if there is none.
+
+        Args:
+            total: the sum of the owners' answers to ``model``.
+            absent: the sites of the run that have not answered.
+        """
+
+
+def as_integers(sums: Floats, owners: int) -> Integers:
+    """Return one owner's sums in fixed point. Raise SumsTooLargeError if the total of so many could overflow."""
+    if not (np.abs(sums) <= LARGEST_TOTAL / owners).all():
+        raise SumsTooLargeError("a sum over the rows is too large", hint="look for a huge number, such as 99999999")
+    return np.rint(sums * UNIT).astype(np.int64)

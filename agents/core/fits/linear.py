@@ -1,0 +1,79 @@
+"""Fit logistic or multinomial regression, least squares or Cox's model, by maximum likelihood without a penalty."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from fedbus.agents.core.fits import failures
+from fedbus.agents.core.fits.basis import Levels, Slope, Term
+from fedbus.agents.core.fits.description import Description, Tally
+from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.interface import FitFailedError, Floats
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.newton import Step
+from fedbus.agents.core.fits.study import Study
+from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.data.wording import quoted
+
+_SMALL_GAIN = 1e-6
+"""With a smaller gain, the last step moves no estimate by a thousandth of its standard error."""
+_SMALL_MOVE = 0.01
+"""The coefficient of a column that separates the classes gains less and less, but moves by about 1 in every step."""
+
+
+class LinearFit(TableFit):
+    """Gives each number a slope, and compares each category with the first one."""
+
+    name = "linear"
+    has_curves = False
+    is_for_estimates = True
+
+    def fewest_coefficients(self, study: Study) -> int:
+        """Return the number of coefficients without those for "other", which often has no rows."""
+        widths = [max(1, len(variable.levels) - 2) for variable in study.inputs]
+        return study.outputs * (family_of(study).has_intercept + sum(widths))
+
+    def title(self, study: Study) -> str:
+        """Return the name of the model."""
+        if study.outputs > 1:
+            return "Multinomial logistic regression"
+        titles = {"classes": "Logistic regression", "quantity": "Linear regression", "survival": "Cox regression"}
+        return titles[study.family]
+
+    def _method(self, study: Study) -> str:
+        if study.family == "quantity":
+            return "Ordinary least squares on all complete rows. Intervals and p-values use Student's t distribution."
+        tests = "Intervals and p-values come from Wald tests."
+        if study.family == "survival":
+            return f"Proportional hazards on all complete rows, stratified by site, with Efron's ties. {tests}"
+        reference = f"The reference class is {quoted(study.label.levels[0])}."
+        return f"Maximum likelihood on all complete rows, without a penalty. {reference} {tests}"
+
+    def _terms(self, description: Description) -> list[Term]:
+        label = description.label
+        for name, count in zip(label.variable.levels, label.counts, strict=True):
+            if not count:
+                raise FitFailedError(f"no row of the fit has the class {quoted(name)}; remove it from the schema")
+        constant = [tally for tally in description.inputs if len(tally.present_levels) < 2 and not tally.deviation]
+        if constant:
+            raise failures.constant(constant, description)
+        terms = [_term(index, tally) for index, tally in enumerate(description.inputs)]
+        width = 1 + sum(term.width for term in terms)
+        if description.totals.rows <= width:
+            raise failures.too_few_rows(description, f"{description.totals.rows} rows cannot fix {width} coefficients")
+        return terms
+
+    def _allowance(self, step: Step) -> Floats:
+        """Return the roots of the variance inflation factors. Similar columns need long moves that cancel out."""
+        return np.sqrt(step.hessian.diagonal() * step.covariance.diagonal())
+
+    def _has_converged(self, model: TableModel, step: Step) -> bool:
+        return step.gain < _SMALL_GAIN and bool(np.abs(step.change).max() < _SMALL_MOVE)
+
+
+def _term(index: int, tally: Tally) -> Term:
+    if tally.variable.levels:
+        reference, *others = tally.present_levels
+        return Levels(input=index, levels=tuple(others), reference=reference)
+    # A flag is not scaled, so that the limit of a step means the same for it as for a category.
+    return Slope(input=index, centre=tally.mean, spread=1.0 if tally.is_flag else tally.deviation)

@@ -1,0 +1,101 @@
+"""Define the model of a fit of a table. It is JSON, and has all that the fit keeps from one round to the next."""
+
+from __future__ import annotations
+
+import json
+from functools import lru_cache
+from typing import Literal, Self
+
+import numpy as np
+from pydantic import Field, model_validator
+
+from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.study import Rows, Study
+from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, FitName
+from fedbus.bus.schemas.values import Frozen
+
+_WORD_BYTES = 4
+"""Runs pass every model around as an array of float32, so blanks fill a model up to a multiple of this."""
+
+
+class Origin(Frozen):
+    """The coefficients from which the last step began, with their deviance.
+
+    ``derivatives`` are the pooled ones there, if sites need them to take their held-out rows out of the model.
+    """
+
+    coefficients: tuple[float, ...]
+    deviance: float
+    derivatives: tuple[float, ...] = ()
+
+
+class TableModel(Frozen):
+    """A model after a round. The base model has only the study, and asks for the description of the rows.
+
+    Attributes:
+        attempt: how often the fit has begun.
+        steps: the rounds since then.
+        rows_digest: identifies the rows of this attempt.
+        absent: the sites that were not in the round.
+        coefficients: those of the basis for each output, one output after the other.
+        smoothing: the weight of each penalty.
+        refusing: the number of sites that have refused a step, and have left the fit.
+        suspect: the column whose coefficient was largest then.
+    """
+
+    version: Literal[1] = 1
+    fit: FitName
+    study: Study
+    attempt: int = Field(default=0, ge=0, le=MAX_ATTEMPTS)
+    steps: int = 0
+    rows_digest: str = ""
+    absent: tuple[str, ...] = ()
+    basis: Basis | None = None
+    coefficients: tuple[float, ...] = Field(default=(), max_length=MAX_COEFFICIENTS)
+    smoothing: dict[str, float] = Field(default_factory=dict)
+    origin: Origin | None = None
+    refusing: int = 0
+    suspect: str = ""
+    has_converged: bool = False
+
+    @model_validator(mode="after")
+    def _fits_its_study(self) -> Self:
+        """Refuse terms that a site's rules do not expect. Two curves over one input could differ in a single row."""
+        if self.basis is None:
+            return self
+        if not 0 < len(self.coefficients) == self.basis.width * self.study.outputs:
+            raise ValueError("the basis has another number of coefficients")
+        of_numbers = Slope if self.fit == "linear" else Curve
+        unused = {index: Levels if each.levels else of_numbers for index, each in enumerate(self.study.inputs)}
+        for term in self.basis.terms:
+            if unused.pop(term.input, None) is not type(term):
+                raise ValueError(f"input {term.input} has two terms, or one of the wrong kind")
+        return self
+
+    @property
+    def vector(self) -> Floats:
+        """The coefficients as an array."""
+        return np.array(self.coefficients)
+
+    def with_vector(self, coefficients: Floats) -> TableModel:
+        """Return the model with other coefficients."""
+        return self.model_copy(update={"coefficients": tuple(coefficients.tolist())})
+
+    def predictors(self, rows: Rows) -> Floats:
+        """Return the linear predictors [outputs, n]. That of a quantity is standardised."""
+        if self.basis is None:
+            return np.zeros((self.study.outputs, len(rows)))
+        return self.basis.predictors(rows, self.vector)
+
+    def to_bytes(self) -> bytes:
+        """Return the content of the model's object."""
+        # The way in which pydantic writes an exponent depends on its version, and a replay compares bytes.
+        content = json.dumps(self.model_dump(), separators=(",", ":"), allow_nan=False).encode()
+        return content + b" " * (-len(content) % _WORD_BYTES)
+
+
+@lru_cache(maxsize=2)
+def read_model(content: bytes) -> TableModel:
+    """Return the model in an object. Raise ValidationError if it is none."""
+    return TableModel.model_validate_json(content)

@@ -1,0 +1,71 @@
+"""Solve for a step of Newton's method from the pooled sums."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.algebra import applied, dot, inverse, quadratic
+from fedbus.agents.core.fits.derivatives import Derivatives
+from fedbus.agents.core.fits.interface import Floats
+
+_LONGEST_MOVE = 2.0
+"""Most that a step changes a coefficient. With a rare class, longer steps overshoot, and each costs several rounds."""
+_FIRST_DAMPING = 0.1
+_DAMPING_FACTOR = 3.0
+"""A step that is too long is solved again with 0.1, 0.3, 0.9 and so on added to the diagonal of the Hessian."""
+
+
+class Step(NamedTuple):
+    """A full step.
+
+    Attributes:
+        change: what it adds to the coefficients.
+        gradient, hessian: those of the penalised log-likelihood.
+        covariance: the inverse of that Hessian.
+        deviance: the deviance that the quadratic approximation expects after the step.
+        freedom: the effective number of coefficients, which a penalty lowers.
+    """
+
+    change: Floats
+    gradient: Floats
+    hessian: Floats
+    covariance: Floats
+    deviance: float
+    freedom: float
+
+    @property
+    def gain(self) -> float:
+        """The expected fall of the penalised deviance. No estimate moves by more standard errors than its root."""
+        return dot(self.gradient, self.change)
+
+    def residual_variance(self, rows: int) -> float:
+        """Return the variance of the errors of least squares."""
+        return max(0.0, self.deviance) / max(1.0, rows - self.freedom)
+
+    def damped(self, allowance: Floats) -> Floats:
+        """Return the change, shortened until no coefficient moves by more than ``allowance`` times the longest move."""
+        change = self.change
+        damping = _FIRST_DAMPING
+        while (np.abs(change) > _LONGEST_MOVE * allowance).any():
+            stiffer = self.hessian + np.diag(damping / (allowance * allowance))
+            change = applied(inverse(stiffer), self.gradient)
+            damping *= _DAMPING_FACTOR
+        return change
+
+
+def newton_step(sums: Derivatives, coefficients: Floats, penalty: Floats) -> Step:
+    """Return the step from these coefficients. Raise SingularError if the sums do not determine it."""
+    gradient = sums.gradient - applied(penalty, coefficients)
+    hessian = sums.hessian + penalty
+    covariance = inverse(hessian)
+    change = applied(covariance, gradient)
+    deviance = sums.deviance - 2 * dot(sums.gradient, change) + quadratic(sums.hessian, change)
+    return Step(change, gradient, hessian, covariance, deviance, len(change) - trace_with(covariance, penalty))
+
+
+def trace_with(matrix: Floats, sparse: Floats) -> float:
+    """Return the trace of the product of two symmetric matrices, of which the second has mostly zeros."""
+    is_filled = sparse != 0
+    return dot(matrix[is_filled], sparse[is_filled])

@@ -1,0 +1,66 @@
+"""Say in which ways the result of a fit differs from that of all pooled rows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedbus.agents.core.fits.description import Description
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.study import Study
+from fedbus.agents.core.fits.survival import horizon_of
+from fedbus.data.wording import count_of, some_of
+
+_SHOWN_NAMES = 20
+"""Most columns or sites that a sentence names. It counts the others."""
+
+
+def notes_on(model: TableModel, description: Description) -> Iterator[str]:
+    """Yield a sentence for each reason. There is none if the result is that of all rows."""
+    assert model.basis is not None
+    totals = description.totals
+    if totals.incomplete:
+        yield f"The fit leaves out {gaps_in_words(description)}."
+    if model.absent:
+        yield f"The fit went on without {some_of(model.absent, _SHOWN_NAMES)}."
+    yield from _rules_in_words(model, description)
+    used = {term.input for term in model.basis.terms}
+    if unused := [variable.name for index, variable in enumerate(model.study.inputs) if index not in used]:
+        yield f"The model leaves out columns that are constant or nearly so: {some_of(unused, _SHOWN_NAMES)}."
+
+
+def _rules_in_words(model: TableModel, description: Description) -> Iterator[str]:
+    totals = description.totals
+    changed = "The sites' rules have changed the result:"
+    if totals.abstaining:
+        yield (
+            f"{changed} {count_of(totals.abstaining, 'site')} sent no sums, for lack of rows, of events or of rows in "
+            "a class. Fewer columns or a lower --min-count can let such a site in."
+        )
+    if totals.refusing:
+        yield (
+            f"{changed} {count_of(totals.refusing, 'site')} refused a step that would have rested on a few rows, and "
+            f"left the fit. The strongest column was {model.suspect}."
+        )
+    if sites := round(description.label.merging):
+        yield f"{changed} {count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows."
+    if merged := [tally.variable.name for tally in description.inputs if tally.merging]:
+        yield (
+            f"The sites' rules may have changed the result: in {some_of(merged, _SHOWN_NAMES)}, values with fewer "
+            "than --min-count rows at a site have joined a frequent one there. For exact estimates, merge rare "
+            'categories into "other" by deleting them from the schema, remove these columns, or ask the sites for a '
+            "lower --min-count."
+        )
+
+
+def gaps_in_words(description: Description) -> str:
+    """Return the number of incomplete rows, and the columns that most of them lack."""
+    tallies = sorted(description.tallies, key=lambda tally: -tally.gaps)
+    columns = [f"{tally.variable.name}: {tally.gaps:,.0f}" for tally in tallies if tally.gaps]
+    return f"{count_of(description.totals.incomplete, 'row')} with a gap ({some_of(columns)})"
+
+
+def predicted_in_words(study: Study) -> str:
+    """Return what the calibration compares."""
+    if study.event:
+        return f"risk of {study.event.name} until {study.label.name} = {horizon_of(study):g}"
+    return f"probability of {study.label.name}" if study.label.levels else study.label.name

@@ -1,0 +1,75 @@
+"""Answer the models of a fit from one owner's rows. A site adds its rules in a subclass."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import cached_property
+
+import numpy as np
+
+from fedbus.agents.core.fits.derivatives import Support
+from fedbus.agents.core.fits.description import Description, Tally, Totals
+from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.knots import counts_on, grid_of
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.study import Rows
+
+
+class Owner:
+    """The rows of an owner without rules, such as a simulated user.
+
+    Args:
+        rows: the rows that the fit uses.
+        incomplete: those that it leaves out because of a gap.
+        has_grids: whether the fit needs the distribution of each number.
+        merged: the indices of the variables whose values the owner's rules may have changed.
+    """
+
+    def __init__(self, rows: Rows, incomplete: Rows, *, has_grids: bool, merged: Collection[int] = ()) -> None:
+        self.rows = rows
+        self._incomplete = len(incomplete)
+        self._gaps_left_out = np.isnan(incomplete.columns).sum(axis=1)
+        self._has_grids = has_grids
+        self._merged = merged
+
+    def answer(self, model: TableModel) -> Floats:
+        """Return the description of the rows, and the sums of a step if the model has coefficients."""
+        if model.basis is None:
+            return self.description.packed()
+        derivatives = family_of(model.study).derivatives(self.rows, model.basis, model.vector, Support())
+        return np.append(self.description.packed(), derivatives.packed())
+
+    @cached_property
+    def description(self) -> Description:
+        """The counts and sums of the rows."""
+        return self._describe(self.rows, Totals(owners=1))
+
+    def _describe(self, rows: Rows, totals: Totals) -> Description:
+        tallies = tuple(self._tally(rows, index) for index in range(len(rows.columns)))
+        return Description(rows.study, totals._replace(rows=len(rows), incomplete=self._incomplete), tallies)
+
+    def _tally(self, rows: Rows, index: int) -> Tally:
+        variable = rows.study.variables[index]
+        values = rows.columns[index]
+        values = values[~np.isnan(values)]
+        standardised = counts = np.zeros(0)
+        if variable.levels:
+            counts = np.bincount(variable.codes(values), minlength=len(variable.levels)).astype(np.float64)
+        else:
+            standardised = variable.standardised(values)
+            if self._has_grids and index < len(rows.study.inputs):
+                counts = counts_on(grid_of(variable), self._for_grid(values))
+        return Tally(
+            variable,
+            merging=len(rows) > 0 and index in self._merged,
+            gaps=len(rows) - len(values) + self._gaps_left_out[index],
+            filled=len(values),
+            total=float(standardised.sum()),
+            squares=float((standardised**2).sum()),
+            counts=counts,
+        )
+
+    def _for_grid(self, numbers: Floats) -> Floats:
+        """Return the numbers that the owner counts on a grid."""
+        return numbers

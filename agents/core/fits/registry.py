@@ -1,0 +1,15 @@
+"""Find a fit by the name that a run's settings have."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.fits.additive import AdditiveFit
+from fedbus.agents.core.fits.linear import LinearFit
+from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.core.schemas.fits import FitName
+
+_FITS = {fit.name: fit for fit in (LinearFit(), AdditiveFit())}
+
+
+def fit_named(name: FitName) -> TableFit:
+    """Return a fit. It keeps no state."""
+    return _FITS[name]

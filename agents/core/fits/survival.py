@@ -1,0 +1,142 @@
+"""Compute the sums and the scores of Cox's model on one owner's rows, which are one stratum."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+import numpy as np
+
+from fedbus.agents.core.fits.basis import BLOCK_ROWS, Basis
+from fedbus.agents.core.fits.derivatives import Derivatives, Support
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.study import Rows, Study
+
+_LOWEST_LOG_RISK = -300.0
+"""A lower one, relative to the highest, could make the square of a risk set's sum 0."""
+
+
+class _RiskSets:
+    """The risk sets of rows that are sorted from the longest time to the shortest.
+
+    Efron's method lets the events of one time leave the risk set in equal shares. So each event has its own *size*:
+    the sum of the risks at that time, less its *share* of the risks of that time's events.
+
+    Attributes:
+        bounds: the first row of each distinct time, and then the number of rows.
+    """
+
+    def __init__(self, times: Floats, events: Floats, risks: Floats) -> None:
+        _, first_rows, self._time_of_row = np.unique(-times, return_index=True, return_inverse=True)
+        self.bounds = np.append(first_rows, len(times))
+        self._events = events
+        self._time_of_event = self._time_of_row[events > 0]
+        at_risk = np.add.reduceat(risks, first_rows).cumsum()[self._time_of_event]
+        leaving = np.add.reduceat(risks * events, first_rows)[self._time_of_event]
+        ties = np.add.reduceat(events, first_rows)[self._time_of_event]
+        earlier_ties = np.arange(len(ties)) - self._time_of_event.searchsorted(self._time_of_event)
+        self.shares = earlier_ties / ties
+        self.sizes = at_risk - self.shares * leaving
+
+    def by_time(self, of_events: Floats) -> Floats:
+        """Add up a number of each event for each distinct time."""
+        return np.bincount(self._time_of_event, of_events, len(self.bounds) - 1).astype(np.float64)
+
+    def hazards(self) -> Floats:
+        """Return the cumulative baseline hazard to which each row was exposed."""
+        until_time = self.by_time(1 / self.sizes)[::-1].cumsum()[::-1]
+        after_leaving = self.by_time(self.shares / self.sizes)
+        return np.asarray(until_time[self._time_of_row] - self._events * after_leaving[self._time_of_row])
+
+    def blocks(self) -> list[slice]:
+        """Divide the distinct times into blocks with about ``BLOCK_ROWS`` rows."""
+        cuts = self.bounds.searchsorted(np.arange(0, self.bounds[-1], BLOCK_ROWS))
+        return [slice(first, end) for first, end in pairwise(np.union1d(cuts, len(self.bounds) - 1))]
+
+
+def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
+    """Return the sums of the partial likelihood, with Efron's method for ties."""
+    total = Derivatives.zeros(len(coefficients))
+    if not rows.events.any():
+        return total
+    order = np.argsort(-rows.labels, kind="stable")
+    events = rows.events[order]
+    predictors = basis.predictors(rows, coefficients)[0, order]
+    log_risks = _log_risks(predictors, predictors.max())
+    risks = np.exp(log_risks)
+    sets = _RiskSets(rows.labels[order], events, risks)
+    expected_events = risks * sets.hazards()
+    support.add(expected_events[None], predictors[None])
+    total.deviance = -2 * float(log_risks @ events - np.log(sets.sizes).sum())
+
+    # The Hessian subtracts the square of each event's mean input, (at_risk - share * leaving) / size.
+    of_at_risk, of_both, of_leaving = (sets.by_time(sets.shares**power / sets.sizes**2) for power in range(3))
+    longer_lived = np.zeros((basis.width, 1))
+    for times in sets.blocks():
+        block = slice(sets.bounds[times.start], sets.bounds[times.stop])
+        first_rows = sets.bounds[times] - block.start
+        design = basis.design(rows[order[block]])
+        weighted = design * risks[block]
+        at_risk = longer_lived + np.add.reduceat(weighted, first_rows, axis=1).cumsum(axis=1)
+        leaving = np.add.reduceat(weighted * events[block], first_rows, axis=1)
+        longer_lived = at_risk[:, -1:]
+        mixed = (at_risk * of_both[times]) @ leaving.T
+        total.gradient += design @ (events[block] - expected_events[block])
+        total.hessian += (design * expected_events[block]) @ design.T
+        total.hessian -= (at_risk * of_at_risk[times]) @ at_risk.T
+        total.hessian -= (leaving * of_leaving[times]) @ leaving.T
+        total.hessian += mixed + mixed.T
+    return total
+
+
+def _log_risks(predictors: Floats, highest: float) -> Floats:
+    return np.clip(predictors - highest, _LOWEST_LOG_RISK, -_LOWEST_LOG_RISK)
+
+
+def concordance(rows: Rows, predictors: Floats) -> float | None:
+    """Return Harrell's C: the share of pairs in which the row with the earlier event has the higher risk.
+
+    Equal risks count half. Return None if no row outlives an event.
+    """
+    has_event = rows.events > 0
+    # A row that is censored at the time of an event has outlived it.
+    ends = 2 * np.unique(rows.labels, return_inverse=True)[1] + ~has_event
+    ranks = np.unique(predictors, return_inverse=True)[1]
+    pairs = 0
+    concordant = 0.0
+    # Each pair is counted at the highest bit in which its two ends differ. That takes a sort for each bit.
+    for bit in range(int(ends.max()).bit_length()):
+        is_later = (ends >> bit) % 2 == 1
+        is_earlier = has_event & ~is_later
+        groups = (ends >> (bit + 1)) * len(rows)
+        keys = groups + ranks
+        later = np.sort(keys[is_later])
+        first = later.searchsorted(groups[is_earlier])
+        lower = later.searchsorted(keys[is_earlier]) - first
+        lower_or_equal = later.searchsorted(keys[is_earlier], "right") - first
+        pairs += int((later.searchsorted(groups[is_earlier] + len(rows)) - first).sum())
+        concordant += float((lower + lower_or_equal).sum()) / 2
+    return concordant / pairs if pairs else None
+
+
+def horizon_of(study: Study) -> float:
+    """Return the time at which the calibration compares risks: the mean time of the schema, with two digits."""
+    return float(f"{study.label.centre:.2g}")
+
+
+def predicted_risks(predictors: Floats, training: Rows, of_training: Floats) -> Floats:
+    """Return the probability of an event until the horizon, with Breslow's baseline hazard of the training rows."""
+    highest = of_training.max()
+    baseline = _hazards_until_horizon(training, np.exp(_log_risks(of_training, highest))).sum()
+    return np.asarray(-np.expm1(-baseline * np.exp(_log_risks(predictors, highest))))
+
+
+def observed_risk(rows: Rows) -> float:
+    """Return the Kaplan-Meier estimate of the probability of an event until the horizon."""
+    return 1 - float(np.prod(1 - _hazards_until_horizon(rows, np.ones(len(rows)))))
+
+
+def _hazards_until_horizon(rows: Rows, risks: Floats) -> Floats:
+    times, time_of_row = np.unique(rows.labels, return_inverse=True)
+    at_risk = np.bincount(time_of_row, risks)[::-1].cumsum()[::-1]
+    hazards = np.bincount(time_of_row, rows.events) / at_risk
+    return np.asarray(hazards[times <= horizon_of(rows.study)])

@@ -1,0 +1,112 @@
+"""The values that the events and the result of a fit contain. ``fedbus.agents.core.fits`` explains fits."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal, get_args
+
+from pydantic import Field
+
+from fedbus.agents.core.schemas.results import Count, Loss
+from fedbus.bus.schemas.payload import Document
+from fedbus.bus.schemas.values import Frozen, Ref, optional
+
+FitName = Literal["linear", "additive"]
+FITS: tuple[FitName, ...] = get_args(FitName)
+SUMS = "sums"
+"""Encoding of the updates of a fit without masks."""
+MAX_COEFFICIENTS = 1_000
+"""Most coefficients of a fit. An update grows with their square, and has 4 MB at this limit."""
+MAX_SUMS = 1_000_000
+"""Most integers in an update. The largest Hessian takes half of them, and the description of the rows less."""
+MAX_FIT_CLASSES = 50
+"""Most classes of a fit. An owner multiplies two matrices for each pair of classes."""
+MAX_STEPS = 10
+"""Most steps of one attempt. Each step tells more about a site's rows, so sites count the steps too."""
+MAX_ATTEMPTS = 4
+"""Most times that a fit begins. It begins again whenever a site leaves, returns or changes its rows."""
+MAX_FIT_ROUNDS = 1 + MAX_ATTEMPTS * MAX_STEPS
+"""The setting ``rounds`` of a fit, which has ended by then. Its first round only describes the rows."""
+CALIBRATION_GROUPS = 10
+"""Most groups in the calibration of one class. Papers usually show tenths."""
+CONCORDANCE = "concordance"
+"""Name of the score of a survival model, Harrell's C."""
+
+FamilyName = Literal["classes", "quantity", "survival"]
+
+
+class CalibrationGroup(Frozen):
+    """Held-out rows with similar predictions."""
+
+    outcome: Count = Field(
+        lt=MAX_FIT_CLASSES, description="index of the predicted class; 0 for a quantity or a survival time"
+    )
+    rows: Count = Field(ge=1, description="number of the rows")
+    predicted: Loss = Field(description="their mean predicted probability or quantity")
+    observed: Loss = Field(description="their share with the class or with the event, or their mean quantity")
+
+
+Calibration = Annotated[tuple[CalibrationGroup, ...], Field(max_length=CALIBRATION_GROUPS * MAX_FIT_CLASSES)]
+
+
+class Characteristic(Frozen):
+    """One line of the table that describes the rows of a fit."""
+
+    column: str = Field(max_length=200, description="name of the column")
+    level: str = optional("", "the category that the line counts; empty for a number", max_length=200)
+    rows: Count = Field(description="rows with this category, or with a number")
+    mean: Loss | None = optional(None, "mean of the numbers")
+    deviation: Loss | None = optional(None, "their standard deviation")
+
+
+class RowsDescription(Frozen):
+    """The rows that a fit has used, at one site or at all."""
+
+    rows: Count = Field(description="number of the rows")
+    incomplete: Count = Field(description="further rows that are left out because they have a gap")
+    lines: tuple[Characteristic, ...] = Field(max_length=3 * MAX_COEFFICIENTS, description="the label, then the inputs")
+
+
+class Effect(Frozen):
+    """An estimate in the units of its column: a change of the log-odds, the quantity or the log-hazard."""
+
+    kind: Literal["intercept", "slope", "level", "knot"] = Field(
+        description="slope: for one unit more; level: of a category or a gap; knot: of a point on a curve"
+    )
+    outcome: str = Field(description="the class that is compared with the first one, or else the label")
+    column: str = Field(description="name of the column; empty for the intercept")
+    level: str = Field(description="the category, or the number at a knot")
+    reference: str = Field(description="what the level is compared with")
+    unit: str = Field(description="unit of the column, if it is known")
+    usual_step: float = Field(description="a power of ten near the standard deviation of a slope's column; else 1")
+    estimate: float
+    standard_error: float
+    low: float = Field(description="lower limit of the 95 % interval")
+    high: float = Field(description="upper limit of the 95 % interval")
+    p_value: float | None = Field(description="two-sided Wald test; null for an estimate that a penalty has shrunk")
+
+
+class FitResult(Frozen):
+    """The estimates of a converged fit, and what its report says about them."""
+
+    title: str = Field(description="name of the model and of its label")
+    method: str = Field(description="sentences for the methods of a paper")
+    family: FamilyName
+    classes: tuple[str, ...] = Field(description="the classes; the first one is the reference")
+    ratio: str = Field(description="name of the exponential of an effect, such as odds ratio; empty for a quantity")
+    predicts: str = Field(description="what the calibration compares")
+    description: RowsDescription
+    effects: tuple[Effect, ...]
+    notes: tuple[str, ...] = Field(description="sentences on why the result differs from that of all pooled rows")
+
+    def numbers(self) -> tuple[RowsDescription, list[tuple[float, float]]]:
+        """Return what a replay compares. Words vary between versions, and the last digits of p between machines."""
+        return self.description, [(effect.estimate, effect.standard_error) for effect in self.effects]
+
+
+class FitProgress(Frozen):
+    """What a fit needs after a model, or its result."""
+
+    sums: int = Field(ge=0, le=MAX_SUMS, description="integers in each update of the next round; 0 after the last")
+    result: Annotated[Ref | None, Document(FitResult)] = optional(
+        None, "JSON object (FitResult): set once the fit has converged"
+    )

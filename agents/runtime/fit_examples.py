@@ -1,0 +1,93 @@
+"""Convert between the rows of a fit and the examples and outputs of task types, so that all models are scored alike."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.fits.calibration import calibration_of
+from fedbus.agents.core.fits.families import logits_of
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.model import read_model
+from fedbus.agents.core.fits.study import Rows, study_of
+from fedbus.agents.core.learning.scores import ModelScores
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.schemas.real_users import ScoreSums
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.quantities import standardised_levels
+from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.filled_gaps import GAP_TOLERANCE, encoded_gaps
+from fedbus.data.tables.schema import CategoryColumn, QuantityLabel, TableSchema
+from fedbus.data.user_dataset import decode_examples
+
+
+class PreparedRows:
+    """Restores the rows of a prepared table. Its quantities stay rounded to their levels."""
+
+    def __init__(self, dataset: RunDataset) -> None:
+        assert dataset.table is not None
+        self._label = dataset.table.label
+        self._scaling = dataset.scaling
+        self._study = study_of(dataset.table, dataset.scaling)
+        self._gaps = _recognisable(encoded_gaps(dataset.table, dataset.scaling), dataset.table)
+
+    def rows(self, examples: NDArray[Any], labels: NDArray[np.int64]) -> Rows:
+        """Return the rows of encoded examples [n, values] with these indices of classes or levels."""
+        values = examples.astype(np.float64)
+        for position, gap in self._gaps.items():
+            values[np.abs(examples[:, position] - np.float32(gap)) < GAP_TOLERANCE, position] = np.nan
+        if self._scaling is not None:
+            values = values * self._scaling.deviation + self._scaling.mean
+        outcomes = np.array(self._label.levels)[labels] if isinstance(self._label, QuantityLabel) else labels
+        return Rows.of_encoded(self._study, values, outcomes)
+
+
+def _recognisable(gaps: dict[int, float], table: TableSchema) -> dict[int, float]:
+    """Leave out gaps that were filled with a round mean, such as 2 for the doses 1, 2 and 3. Real values equal it."""
+    for column, positions in positions_of(table.columns):
+        if not isinstance(column, CategoryColumn) and column.gap is not None and column.gap == round(column.gap, 1):
+            for position in range(positions.start, positions.stop):
+                del gaps[position]
+    return gaps
+
+
+def score_sums(manifest: FitManifest, rows: Rows, predictors: Floats) -> ScoreSums:
+    """Return the sums from which the scores of classes or of a quantity follow."""
+    return open_task_type(manifest.kind, manifest.model).sums(*_outputs_and_labels(manifest, rows, predictors))
+
+
+def _outputs_and_labels(
+    manifest: FitManifest, rows: Rows, predictors: Floats
+) -> tuple[NDArray[np.float32], NDArray[np.int64]]:
+    quantity = manifest.model.quantity
+    if quantity is None:
+        return logits_of(predictors).T.astype(np.float32), rows.labels.astype(np.int64)
+    label = rows.study.label
+    levels = standardised_levels(manifest.model.classes, quantity)
+    estimates = (label.centre + label.spread * predictors[0] - quantity.mean) / quantity.deviation
+    nearest = np.searchsorted((levels[:-1] + levels[1:]) / 2, (rows.labels - quantity.mean) / quantity.deviation)
+    # ``Regression.output_slice`` explains these outputs.
+    outputs = -((estimates[:, None] - levels[[0, -1]]) ** 2)
+    return outputs.astype(np.float32), nearest
+
+
+class FitScorer:
+    """Scores the models of a simulated fit on the held-out examples of its dataset."""
+
+    def __init__(self, manifest: FitManifest, dataset: RunDataset, held_out: bytes) -> None:
+        examples, labels = decode_examples(held_out, None)
+        assert labels is not None, "the run's start has checked the labels"
+        self._manifest = manifest
+        self._task_type = open_task_type(manifest.kind, manifest.model)
+        self._rows = PreparedRows(dataset).rows(examples, labels)
+
+    def scores_now(self, content: NDArray[np.float32]) -> ModelScores:
+        """Return the scores of a model, and the calibration of the last one."""
+        model = read_model(content.tobytes())
+        predictors = model.predictors(self._rows)
+        scores = self._task_type.scores(*_outputs_and_labels(self._manifest, self._rows, predictors))
+        return replace(scores, calibration=calibration_of(self._rows, predictors) if model.has_converged else ())

@@ -1,0 +1,141 @@
+"""Write the model of a fit as an ONNX graph. It takes encoded rows in their own units, with NaN for a gap."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+import numpy as np
+from onnx import ModelProto, NodeProto, TensorProto, helper, numpy_helper
+
+from fedbus.agents.core.fits.basis import Curve, Levels, Slope
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.schemas.fits import FamilyName
+from fedbus.artifacts.graph_names import INPUTS, LOGITS, QUANTITY
+from fedbus.artifacts.graphs import IR_VERSION
+
+OUTPUT_NAMES: dict[FamilyName, str] = {"classes": LOGITS, "quantity": QUANTITY, "survival": "log_hazard"}
+_OPSET = 17
+
+
+class _Piece(NamedTuple):
+    """Adds ``slopes`` [outputs] times the value at a position, after limiting that value."""
+
+    position: int
+    slopes: Floats
+    low: float = -np.inf
+    high: float = np.inf
+
+
+class _Pieces:
+    """A model as a sum of straight pieces.
+
+    Attributes:
+        fillings: the value that replaces a gap at each position.
+        of_gaps: what a gap adds, [positions, outputs].
+        is_known: 1 at the position of each category that the model has an estimate for.
+    """
+
+    def __init__(self, model: TableModel) -> None:
+        assert model.basis is not None
+        positions = [span for _, span in model.study.positions()]
+        coefficients = _in_output_units(model)
+        self.pieces: list[_Piece] = []
+        self.constant = coefficients[0] * model.basis.has_intercept
+        self.fillings = np.zeros(positions[-1].stop)
+        self.of_gaps = np.zeros((len(self.fillings), len(self.constant)))
+        self.is_known = np.zeros((len(self.fillings), 1))
+        for term, span in model.basis.spans():
+            match term:
+                case Slope():
+                    self._add_slope(term, coefficients[span.start], positions[term.input].start)
+                case Levels():
+                    self._add_levels(term, coefficients[span], positions[term.input])
+                case Curve():
+                    self._add_curve(term, coefficients[span], positions[term.input].start)
+
+    def _add_slope(self, term: Slope, coefficient: Floats, position: int) -> None:
+        self.pieces.append(_Piece(position, coefficient / term.spread))
+        self.constant -= coefficient * term.centre / term.spread
+
+    def _add_levels(self, term: Levels, coefficients: Floats, positions: slice) -> None:
+        # The last row is for an empty cell, which sets no position.
+        effects = np.zeros((positions.stop - positions.start + 1, len(self.constant)))
+        effects[list(term.levels)] = coefficients
+        self.constant += effects[-1]
+        for level, effect in enumerate(effects[:-1]):
+            self.pieces.append(_Piece(positions.start + level, effect - effects[-1]))
+            self.is_known[positions.start + level] = level in (term.reference, *term.levels)
+
+    def _add_curve(self, term: Curve, heights: Floats, position: int) -> None:
+        self.fillings[position] = term.knots[term.median]
+        self.of_gaps[position] = heights[-1] * term.has_flag
+        # Limits of 1 make this piece a constant: the height at the first knot.
+        self.pieces.append(_Piece(position, heights[0], 1.0, 1.0))
+        for index, (low, high) in enumerate(pairwise(term.knots)):
+            slopes = (heights[index + 1] - heights[index]) / (high - low)
+            self.pieces.append(_Piece(position, slopes, low, high))
+            self.constant -= slopes * low
+
+
+def _in_output_units(model: TableModel) -> Floats:
+    """Return the coefficients [columns, outputs] of all logits, of the quantity in its unit, or of the log-hazard."""
+    study = model.study
+    coefficients = model.vector.reshape(study.outputs, -1).T
+    if study.family == "classes":
+        return np.insert(coefficients, 0, 0.0, axis=1)
+    if study.family == "quantity":
+        coefficients *= study.label.spread
+        coefficients[0] += study.label.centre
+    return coefficients
+
+
+class _Nodes:
+    """Collects the nodes and the constants of a graph."""
+
+    def __init__(self) -> None:
+        self.nodes: list[NodeProto] = []
+        self.constants: list[TensorProto] = []
+
+    def add(self, operator: str, *inputs: object, output: str = "", **attributes: Any) -> str:
+        """Add a node, and return the name of its output. An input is such a name, or else a constant."""
+        names = [each if isinstance(each, str) else self._constant(each) for each in inputs]
+        output = output or f"{operator.lower()}_{len(self.nodes)}"
+        self.nodes.append(helper.make_node(operator, names, [output], **attributes))
+        return output
+
+    def _constant(self, value: object) -> str:
+        name = f"constant_{len(self.constants)}"
+        self.constants.append(numpy_helper.from_array(np.asarray(value), name))
+        return name
+
+
+def graph_of(model: TableModel) -> ModelProto:
+    """Return the graph. It computes in float64, because the pieces of a column with large values nearly cancel."""
+    parts = _Pieces(model)
+    positions, slopes, lows, highs = zip(*parts.pieces, strict=True)
+    graph = _Nodes()
+    is_gap = graph.add("IsNaN", INPUTS)
+    gaps = graph.add("Cast", is_gap, to=TensorProto.DOUBLE)
+    values = graph.add("Where", is_gap, parts.fillings, graph.add("Cast", INPUTS, to=TensorProto.DOUBLE))
+    picked = graph.add("Gather", values, positions, axis=1)
+    limited = graph.add("Min", graph.add("Max", picked, lows), highs)
+    total = graph.add("Sum", graph.add("MatMul", limited, slopes), graph.add("MatMul", gaps, parts.of_gaps))
+    total = graph.add("Add", total, parts.constant)
+    if fit_named(model.fit).is_for_estimates:
+        # Such a model knows only complete rows. Each has no gap, and one known category in each column of words.
+        word_columns = sum(bool(variable.levels) for variable in model.study.inputs)
+        known = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", gaps, [1]))
+        total = graph.add("Where", graph.add("Less", known, float(word_columns)), np.nan, total)
+    shape: list[str | int] = ["n", len(parts.constant)]
+    if model.study.family != "classes":
+        total = graph.add("Squeeze", total, [1])
+        shape.pop()
+    output = graph.add("Cast", total, to=TensorProto.FLOAT, output=OUTPUT_NAMES[model.study.family])
+    inputs = [helper.make_tensor_value_info(INPUTS, TensorProto.FLOAT, ["n", len(parts.fillings)])]
+    outputs = [helper.make_tensor_value_info(output, TensorProto.FLOAT, shape)]
+    whole = helper.make_graph(graph.nodes, model.fit, inputs, outputs, graph.constants)
+    opsets = [helper.make_opsetid("", _OPSET)]
+    return helper.make_model(whole, producer_name="fedbus", ir_version=IR_VERSION, opset_imports=opsets)

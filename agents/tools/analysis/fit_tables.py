@@ -1,0 +1,96 @@
+"""Read the result of a fit, and format its effects for a spreadsheet and for the terminal."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from fedbus.agents.core.schemas.events import ModelPublished
+from fedbus.agents.core.schemas.fits import Effect, FitResult
+from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
+from fedbus.agents.tools.analysis.text_tables import TextTable
+from fedbus.bus.interface import Objects
+from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.values import Ref
+from fedbus.data.wording import count_of, one_line
+
+COEFFICIENTS = "coefficients.csv"
+_INTERCEPT = "(intercept)"
+_SHOWN_EFFECTS = 60
+"""Most effects in the terminal. The files have all."""
+_LARGEST_EXPONENT = 700
+"""Larger exponents soon overflow. The slope of a column with tiny values can be larger."""
+_SMALLEST_P = 0.001
+"""Journals write a smaller p-value as "<0.001"."""
+
+
+def result_in(events: Iterable[Stored]) -> Ref | None:
+    """Return the reference to the result of a fit, or None if the events have none."""
+    for stored in events:
+        if isinstance(data := stored.event.data, ModelPublished) and data.fit and data.fit.result:
+            return data.fit.result
+    return None
+
+
+async def read_result(objects: Objects, events: Iterable[Stored]) -> FitResult | None:
+    """Return the result of a fit that has converged, and None for any other run."""
+    ref = result_in(events)
+    return None if ref is None else FitResult.model_validate_json(await objects.get(ref))
+
+
+def coefficients_table(result: FitResult) -> ResultTable:
+    """Return a row for each effect. Unless the label is a quantity, it also has the odds ratio or the hazard ratio."""
+    texts = ("outcome", "column", "level", "reference", "unit")
+    numbers = ["estimate", "standard_error", "ci_low", "ci_high", "p_value"]
+    if ratio := result.ratio.replace(" ", "_"):
+        numbers += [ratio, f"{ratio}_low", f"{ratio}_high"]
+    rows = []
+    for effect in result.effects:
+        names = effect.outcome, effect.column or _INTERCEPT, effect.level, effect.reference, effect.unit
+        estimates = effect.estimate, effect.standard_error, effect.low, effect.high, effect.p_value
+        rows.append((*names, *estimates, *(_ratios(effect) if ratio else ())))
+    columns: dict[str, type] = {**dict.fromkeys(texts, str), **dict.fromkeys(numbers, float)}
+    return ResultTable(columns, rows)
+
+
+def write_coefficients(result: FitResult, folder: Path) -> Path:
+    """Write ``coefficients.csv``. Raise OutputTakenError if the folder has such a file that fedbus did not write."""
+    path = folder / COEFFICIENTS
+    check_output(path, "outcome,column,level,")
+    write_atomically(path, as_csv(coefficients_table(result)).encode())
+    return path
+
+
+def _ratios(effect: Effect, step: float = 1.0) -> list[float]:
+    logs = (step * value for value in (effect.estimate, effect.low, effect.high))
+    return [math.exp(value) if value < _LARGEST_EXPONENT else math.inf for value in logs]
+
+
+def effects_table(result: FitResult) -> TextTable:
+    """Return the effects that have a test. Those of an additive model need its curves, which only the report draws."""
+    tested = [effect for effect in result.effects if effect.p_value is not None and effect.kind != "intercept"]
+    has_outcomes = len(result.classes) > 2
+    rows = []
+    for effect in tested[:_SHOWN_EFFECTS]:
+        assert effect.p_value is not None
+        step = effect.usual_step
+        plain = [step * value for value in (effect.estimate, effect.low, effect.high)]
+        middle, low, high = map(_three_digits, _ratios(effect, step) if result.ratio else plain)
+        compared = f"{effect.level} vs {effect.reference}" if effect.level else f"per {step:,g} {effect.unit}"
+        p_value = f"<{_SMALLEST_P}" if effect.p_value < _SMALLEST_P else f"{effect.p_value:.3f}"
+        name = f"{effect.outcome}: {effect.column}" if has_outcomes else effect.column
+        rows.append((one_line(name), one_line(compared), middle, f"{low} to {high}", p_value))
+    caption = f"{COEFFICIENTS} has {len(tested) - len(rows):,} more" if len(tested) > len(rows) else ""
+    return TextTable(caption, ("column", "", result.ratio or "coefficient", "95 % interval", "p"), rows, 2)
+
+
+def _three_digits(value: float) -> str:
+    return f"{value:,.0f}" if 100 <= abs(value) < 1e9 else f"{value:#.3g}"
+
+
+def result_in_words(result: FitResult) -> Iterator[str]:
+    """Yield a line with the model and its rows, and then its notes."""
+    yield one_line(f"{result.title}, from {count_of(result.description.rows, 'row')}. {result.method}")
+    yield from map(one_line, result.notes)

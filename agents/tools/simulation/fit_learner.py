@@ -1,0 +1,79 @@
+"""Compute the sums of simulated users. They have none of the sites' rules, so every partition gives the same model."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import SumsTooLargeError, as_integers
+from fedbus.agents.core.fits.owner import Owner
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.fits import FitName
+from fedbus.agents.core.schemas.run_dataset import on_server
+from fedbus.agents.runtime.fit_examples import FitScorer, PreparedRows
+from fedbus.agents.tools.simulation.custom_training import metrics_of
+from fedbus.agents.tools.simulation.learner import (
+    BEFORE_TRAINING,
+    Learner,
+    RoundEnd,
+    RoundInputs,
+    RunData,
+    Scores,
+    TrainedUpdate,
+    Vector,
+    checked_update,
+    failed_update,
+)
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.bus.memory.objects import find
+from fedbus.data.user_dataset import decode_examples
+
+
+class SimulatedOwners(Learner):
+    """Answers the models of a fit for all users, and scores them on the held-out examples."""
+
+    engine = "sums native"
+
+    def __init__(self, data: RunData, name: FitName) -> None:
+        super().__init__(data)
+        self._fit = fit_named(name)
+        self._prepared = PreparedRows(data.dataset)
+
+    @cached_property
+    def _owners(self) -> dict[str, Owner]:
+        return {}
+
+    @cached_property
+    def _scorer(self) -> FitScorer:
+        data = self._data
+        assert isinstance(data.manifest, FitManifest)
+        return FitScorer(data.manifest, data.dataset, find(data.contents, on_server(data.dataset.held_out)))
+
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Yield the sums of each task's user."""
+        model = shared.base.tobytes()
+        for task in tasks:
+            if task.user not in self._owners:
+                self._owners[task.user] = self._owner_of(task)
+            try:
+                sums = as_integers(self._fit.sums(self._owners[task.user], model), len(self._data.dataset.users))
+            except SumsTooLargeError as error:
+                yield failed_update(task.user, error)
+            else:
+                metrics = metrics_of(len(task.labels) - task.labels.count(None))
+                yield checked_update(task.user, TaskResult(NO_DELTA, metrics, sums=sums), shared)
+
+    def _owner_of(self, task: TaskAssigned) -> Owner:
+        examples, labels = self._data.pooled or decode_examples(find(self._data.contents, on_server(task.shard)), None)
+        if labels is None:
+            examples = examples[[label is not None for label in task.labels]]
+            labels = np.array([label for label in task.labels if label is not None], np.int64)
+        return self._fit.owner_of(self._prepared.rows(examples, labels))
+
+    def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
+        """Return the scores of a model on the held-out examples."""
+        return self._scorer.scores_now(model)

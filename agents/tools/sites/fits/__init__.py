@@ -1,0 +1,1 @@
+"""Do a site's work in a fit: read its rows, apply its rules, send sums, and score the models."""

@@ -1,0 +1,147 @@
+"""Answer and score the models of a fit at a site."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.fits.calibration import calibration_of, calibration_of_risks
+from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError, as_integers
+from fedbus.agents.core.fits.local import fitted_alone, without_held_out
+from fedbus.agents.core.fits.model import TableModel, read_model
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.study import study_of
+from fedbus.agents.core.fits.survival import concordance, predicted_risks
+from fedbus.agents.core.learning.task import NO_DELTA
+from fedbus.agents.core.schemas.events import UserJoined
+from fedbus.agents.core.schemas.fits import CONCORDANCE, CalibrationGroup, FitName
+from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.runtime.fit_examples import score_sums
+from fedbus.agents.tools.sites.fits.owner import GuardedOwner
+from fedbus.agents.tools.sites.fits.reading import read_rows
+from fedbus.agents.tools.sites.fits.rows import guarded_rows
+from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.agents.tools.sites.participant import Measured, Participant
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import Ref
+
+_REMEDY = "ask the coordinator for a schema with fewer columns, or join with a lower --min-count"
+log = logging.getLogger(__name__)
+
+
+class FitLearner:
+    """A ``Learner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers."""
+
+    def __init__(self, setup: SiteSetup, run: SiteRun, name: FitName) -> None:
+        if run.dataset.table is None or not isinstance(run.manifest, FitManifest):
+            raise SiteProblemError("unfit_data", f"the {name} model needs the schema of a table, and the run has none")
+        self._run = run
+        self._manifest = run.manifest
+        self._min_count = setup.min_count
+        self._fit = fit_named(name)
+        self._study = study_of(run.dataset.table, run.dataset.scaling)
+        self._fit.start(self._study)
+        self.rows = guarded_rows(*read_rows(setup, run, self._study), self._fit, setup.min_count)
+        self.owner = GuardedOwner(self.rows, run, setup.min_count, has_grids=self._fit.has_curves)
+        self.sizes = len(self.rows.used), len(self.rows.held_out)
+        if shortage := self.rows.shortage:
+            # An empty update would leave fewer sites in a masked sum than the others were promised.
+            if run.started.config.protection:
+                raise SiteProblemError(shortage.code, shortage.message, hint=_REMEDY)
+            log.warning("%s: %s sends no sums: %s; %s", run.started.run, run.site, shortage.message, _REMEDY)
+
+    def model_in(self, parameters: Vector) -> TableModel:
+        """Return a model of the run. Raise SiteProblemError if it is one of another study."""
+        try:
+            model = read_model(parameters.tobytes())
+        except ValidationError as error:
+            hint = "if the coordinator has a later version of fedbus, install that one"
+            raise SiteProblemError("failed", f"the model is invalid: {describe_error(error)}", hint=hint) from None
+        if (model.fit, model.study) != (self._fit.name, self._study):
+            raise SiteProblemError("failed", "the model does not belong to the run's schema")
+        return model
+
+    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+        """Return the site's sums for a model."""
+        self.model_in(parameters)
+        try:
+            sums = as_integers(self._fit.sums(self.owner, parameters.tobytes()), self._run.started.config.users)
+        except SumsTooLargeError as error:
+            raise SiteProblemError("too_large", error.message, hint=error.hint) from None
+        return Trained(NO_DELTA, max(1, len(self.rows.used)), sums=sums)
+
+    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+        """Score a model on the held-out rows. If it has seen them, take them out of it first."""
+        model = self.model_in(parameters)
+        is_included = self.owner.sends_sums and self._run.site not in model.absent
+        if self._fit.is_for_estimates and is_included and model.basis and model.origin:
+            sent, _ = self.owner.step(model.basis, model.origin.coefficients)
+            model = without_held_out(model, self.rows.training, self.rows.held_out, sent)
+        sums = self.sums_of(model)
+        if sums is None:
+            return "too_few"
+        return UserSums(parts=(sums,), calibration=self._calibration(model) if model.has_converged else ())
+
+    def sums_of(self, model: TableModel) -> ScoreSums | None:
+        """Return the results of a model on the held-out rows, or None if these allow no score."""
+        rows = self.rows.held_out
+        if len(rows) < 2 or not len(self.rows.training):
+            return None
+        predictors = model.predictors(rows)
+        if self._study.event is None:
+            return score_sums(self._manifest, rows, predictors)
+        share = concordance(rows, predictors[0])
+        return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
+
+    def _calibration(self, model: TableModel) -> tuple[CalibrationGroup, ...]:
+        rows = self.rows
+        predictors = model.predictors(rows.held_out)
+        if self._study.event is None:
+            return calibration_of(rows.held_out, predictors, self._min_count)
+        risks = predicted_risks(predictors[0], rows.training, model.predictors(rows.training)[0])
+        return calibration_of_risks(rows.held_out, risks, self._min_count)
+
+    def save(self, parameters: Vector, folder: Path) -> None:
+        """Add nothing, because the exported model is complete."""
+
+    def close(self) -> None:
+        """Do nothing, because it has no processes."""
+
+
+class FitParticipant(Participant):
+    """A site in a fit. It fits its model alone only once, beside the result."""
+
+    learner: FitLearner
+
+    @property
+    def joined(self) -> UserJoined:
+        """The event with which the site accepts the run. It says if the site sends no sums."""
+        joined = super().joined
+        shortage = self.learner.rows.shortage
+        return joined.model_copy(update={"doubts": (*joined.doubts, shortage.code)}) if shortage else joined
+
+    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
+        """Measure the model of a round. With the last one, repeat the description of the rows unless masks hid it."""
+        measured = super().evaluate(number, model, check)
+        fitted = self.learner.model_in(self.parameters(model))
+        is_included = self.learner.owner.sends_sums and self.run.site not in fitted.absent
+        if not (fitted.has_converged and is_included) or self.run.started.config.protection:
+            return measured
+        event = measured.message.event.model_copy(update={"description": self.learner.owner.description.for_report()})
+        return measured._replace(message=measured.message.model_copy(update={"event": event}))
+
+    def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
+        together = self.learner.model_in(self.parameters(model))
+        if not together.has_converged:
+            return None
+        try:
+            sums = self.learner.sums_of(fitted_alone(together, self.learner.rows.training))
+        except FitFailedError as error:
+            log.info("%s: %s has no model alone: %s", self.run.started.run, self.run.site, error.message)
+            return None
+        return self._score(UserSums(parts=(sums,))) if sums else None

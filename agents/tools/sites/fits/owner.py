@@ -1,0 +1,117 @@
+"""Answer the models of a fit as far as a site's rules allow. The rules trust nothing in the coordinator's model."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import secrets
+from functools import lru_cache
+
+import numpy as np
+from pydantic import BaseModel
+
+from fedbus.agents.core.fits.basis import Basis
+from fedbus.agents.core.fits.derivatives import EXTREME_PREDICTOR, Derivatives, Support, packed_length
+from fedbus.agents.core.fits.description import Totals
+from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.owner import Owner
+from fedbus.agents.core.schemas.fits import MAX_STEPS
+from fedbus.agents.tools.sites.fits.rare import fewest_parameters, with_full_knots
+from fedbus.agents.tools.sites.fits.rows import ROWS_PER_PARAMETER, SiteRows
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
+from fedbus.bus.process.files import write_atomically
+from fedbus.data.sites.rare_values import grouped
+
+log = logging.getLogger(__name__)
+
+
+class _Answered(BaseModel):
+    """The digests of the steps that the site has answered in each attempt, and whether it has refused one."""
+
+    steps: dict[int, set[str]] = {}
+    has_refused: bool = False
+
+
+class GuardedOwner(Owner):
+    """A site's rows behind its rules. Its record of the steps survives a restart."""
+
+    def __init__(self, rows: SiteRows, run: SiteRun, min_count: int, *, has_grids: bool) -> None:
+        super().__init__(rows.used, rows.incomplete, has_grids=has_grids, merged=rows.merged)
+        self._abstains = rows.shortage is not None
+        self._started = run.started
+        self._min_count = min_count
+        self._record = run.folder / "steps.json"
+        self._answered = _Answered()
+        if self._record.exists():
+            self._answered = _Answered.model_validate_json(self._record.read_bytes())
+        # The scores of a model need the step that led to it, and the site may be a few rounds ahead of its scores.
+        self.step = lru_cache(maxsize=MAX_STEPS)(self._step)
+        self._own_basis = lru_cache(maxsize=1)(self._with_full_knots)
+
+    @property
+    def sends_sums(self) -> bool:
+        """Whether the site's rows are part of the fit."""
+        return not (self._abstains or self._answered.has_refused)
+
+    def answer(self, model: TableModel) -> Floats:
+        """Return the site's sums, or an answer without any. Raise SiteProblemError after too many steps."""
+        if not self.sends_sums:
+            return self._without_sums(model)
+        if model.basis is None:
+            return self.description.packed()
+        self._count_step(model)
+        derivatives, support = self.step(model.basis, model.coefficients)
+        if objection := self._objection(support):
+            log.warning("%s: this site refuses a step, and sends no more sums: %s", self._started.run, objection)
+            self._answered.has_refused = True
+            self._save()
+            return self._without_sums(model)
+        return np.append(self.description.packed(), derivatives.packed())
+
+    def _step(self, basis: Basis, coefficients: tuple[float, ...]) -> tuple[Derivatives, Support]:
+        support = Support()
+        derivatives = family_of(self.rows.study).derivatives
+        return derivatives(self.rows, self._own_basis(basis), np.array(coefficients), support), support
+
+    def _with_full_knots(self, basis: Basis) -> Basis:
+        if self._min_count <= 1 or not self._has_grids:
+            return basis
+        spare_parameters = len(self.rows) // ROWS_PER_PARAMETER - fewest_parameters(self.rows)
+        return with_full_knots(basis, self.rows, self._min_count, spare_parameters // self.rows.study.outputs)
+
+    def _for_grid(self, numbers: Floats) -> Floats:
+        return grouped(numbers, np.sort(numbers), self._min_count).astype(np.float64) if len(numbers) else numbers
+
+    def _objection(self, support: Support) -> str:
+        """Return why a step would single out a few rows, or an empty text."""
+        if self._min_count <= 1:
+            return ""
+        if support.effective_rows < self._min_count:
+            return f"its weights rest on {support.effective_rows:.1f} rows, and --min-count is {self._min_count}"
+        # A model that hides the other rows needs many extreme ones. An honest model makes a few outliers extreme.
+        if support.extreme_rows >= self._min_count:
+            return f"{support.extreme_rows:,} rows have a linear predictor beyond ±{EXTREME_PREDICTOR:g}"
+        return ""
+
+    def _count_step(self, model: TableModel) -> None:
+        steps = self._answered.steps.setdefault(model.attempt, set())
+        steps.add(hashlib.sha256(model.model_dump_json(include={"basis", "coefficients"}).encode()).hexdigest())
+        if len(steps) > MAX_STEPS:
+            message = f"the coordinator asks for more than {MAX_STEPS} steps, which fedbus itself never does"
+            raise SiteProblemError("many_steps", message, hint="ask the coordinator why")
+        self._save()
+
+    def _save(self) -> None:
+        write_atomically(self._record, self._answered.model_dump_json().encode())
+
+    def _without_sums(self, model: TableModel) -> Floats:
+        config = self._started.config
+        totals = Totals(refusing=self._answered.has_refused, abstaining=self._abstains)
+        length = packed_length(len(model.coefficients)) if model.basis else 0
+        if config.protection is None:
+            return np.append(self._describe(self.rows[:0], totals).packed(), np.zeros(length))
+        # Zeros would leave fewer sites in a masked sum than the others were promised. Random numbers spoil it instead.
+        fractions = np.frombuffer(secrets.token_bytes(8 * length), np.int64) / 2.0**63
+        return np.append(self._describe(self.rows, totals).packed(), fractions * (LARGEST_TOTAL / config.users))

@@ -1,0 +1,121 @@
+"""Read a site's table as the rows of a fit, with its real gaps and with quantities that are not rounded."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
+from fedbus.agents.core.fits.study import Rows, Study
+from fedbus.agents.runtime.fit_examples import PreparedRows
+from fedbus.agents.tools.sites.encoder import Encoder
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.site_data import checked_findings, keep_findings, opened_data
+from fedbus.agents.tools.sites.split_history import keep_split, read_split
+from fedbus.data.class_names import as_classes
+from fedbus.data.errors import PreparationError
+from fedbus.data.examples import Examples
+from fedbus.data.tables.content import Content, read_as
+from fedbus.data.tables.encode import encode
+from fedbus.data.tables.origin import Origin
+from fedbus.data.wording import quoted
+
+UNKNOWN_CLASS = -1
+"""The label of a row whose class the run lacks. The encoder has refused such a class unless it is rare."""
+
+
+def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
+    """Return the site's labelled rows, and how many of the first ones are for training. Raise SiteProblemError."""
+    with opened_data(setup) as (source, note):
+        division = source.divided(read_split(run))
+        encoder = Encoder(setup, run, source, note)
+        parts = [encoder.examples(part) for part in division.parts()]
+        findings = checked_findings(parts, source, setup, run, note)
+        rows = Rows(study, np.hstack([_rows_of(part, run, study).columns for part in parts]))
+        keep_findings(run, findings, division.fingerprint(), trains=True)
+    keep_split(run, division.split)
+    _check_outcomes(rows, setup)
+    _check_magnitudes(rows, run.started.config.users)
+    return rows, len(parts[0])
+
+
+def _rows_of(examples: Examples, run: SiteRun, study: Study) -> Rows:
+    origin = examples.origin
+    if origin is None:
+        if study.event:
+            raise PreparationError("a prepared table has no events", hint="name the table itself")
+        return PreparedRows(run.dataset).rows(examples.values, _class_indices(examples, run.dataset.classes))
+    assert examples.table is not None
+    # The examples have the mean in their gaps, which a real value may equal.
+    values, _ = encode(origin.contents.table, examples.table.columns, origin.contents, known=True)
+    values = values[origin.rows]
+    if study.label.levels:
+        return Rows.of_encoded(study, values, _class_indices(examples, study.label.levels))
+    cells = origin.contents.table.cells(study.label.name)
+    numbers = read_as("number", cells, origin.contents.notation, unit=study.label.unit).numbers.ravel()[origin.rows]
+    if study.event is None:
+        return Rows.of_encoded(study, values, numbers)
+    _check_times(numbers, study.label.name, origin)
+    return Rows.of_encoded(study, values, numbers, _events(study.event.name, origin))
+
+
+def _class_indices(examples: Examples, classes: Sequence[str]) -> np.typing.NDArray[np.int64]:
+    index_of = {name: index for index, name in enumerate(classes)}
+    names = as_classes([entry.label or "" for entry in examples.entries], classes)
+    return np.array([index_of.get(name, UNKNOWN_CLASS) for name in names], np.int64)
+
+
+def _check_times(times: Floats, name: str, origin: Origin) -> None:
+    if times.min() < 0:
+        table = origin.contents.table
+        row = table.row(int(origin.rows[times.argmin()]))
+        message = f"{table.source}, {row}: the time {name} is {times.min():g}, and a time cannot be negative"
+        raise SiteProblemError("negative_time", message, hint="correct it, or empty the cell", column=name)
+
+
+def _events(name: str, origin: Origin) -> Floats:
+    table = origin.contents.table
+    content: Content = origin.contents[name]
+    if content.kind != "number":
+        content = read_as("yes-no", table.cells(name), origin.contents.notation)
+    events = content.numbers.ravel().astype(np.float64)
+    other_numbers = np.flatnonzero(~np.isin(events, (0, 1)) & ~np.isnan(events))
+    if content.unreadable or len(other_numbers):
+        row, cell = content.example if content.unreadable else (other_numbers[0], f"{events[other_numbers[0]]:g}")
+        raise SiteProblemError(
+            "unreadable_column",
+            f"{table.source}, {table.row(row)}: the event {name} is {quoted(cell)}",
+            hint="write 1 or yes for an event, and 0 or no for a censored row",
+            column=name,
+        )
+    return events[origin.rows]
+
+
+def _check_outcomes(rows: Rows, setup: SiteSetup) -> None:
+    """Refuse a table without events or with one class, which usually is a wrong export."""
+    label = rows.study.label
+    event = rows.study.event
+    hint = "check the column; if it is right, join with --min-count 1, or ask the coordinator to leave this site out"
+    if setup.min_count <= 1:
+        return
+    if event and not (rows.events == 1).any():
+        message = f"no row of {setup.data} has an event in {quoted(event.name)}"
+        raise SiteProblemError("no_events", message, hint=hint, column=event.name)
+    if label.levels and len(np.unique(rows.labels)) < 2:
+        message = f"all rows of {setup.data} have the same class in {quoted(label.name)}"
+        raise SiteProblemError("one_class", message, hint=hint, column=label.name)
+
+
+def _check_magnitudes(rows: Rows, sites: int) -> None:
+    """Name a column whose sum of squares would not fit into an update."""
+    for variable, values in zip(rows.study.variables, rows.columns, strict=True):
+        squares = variable.standardised(values) ** 2
+        if not variable.levels and np.nansum(squares) > LARGEST_TOTAL / sites:
+            raise SiteProblemError(
+                "too_large",
+                f"{variable.name} has the number {values[np.nanargmax(squares)]:g}, and the run expects about "
+                f"{variable.centre:.4g}",
+                hint="correct it; if it stands for a gap, empty the cell",
+                column=variable.name,
+            )

@@ -1,0 +1,91 @@
+"""Decide which of a site's rows a fit uses, which ones score it, and whether they are enough to send sums."""
+
+from __future__ import annotations
+
+import logging
+from typing import Literal, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.fits.study import Rows
+from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.tools.sites.fits.rare import fewest_parameters, merge_rare_values
+from fedbus.data.wording import count_of, listed
+
+ROWS_PER_PARAMETER = 3
+"""With fewer rows for each parameter, the sums come close to determining the rows."""
+log = logging.getLogger(__name__)
+
+
+class Shortage(NamedTuple):
+    """Why a site sends no sums: a code for the coordinator, and a message that stays at the site."""
+
+    code: Literal["few_rows", "few_cases"]
+    message: str
+
+
+class SiteRows(NamedTuple):
+    """A site's rows after its rules. ``used``, ``training`` and ``held_out`` share their memory.
+
+    Attributes:
+        incomplete: the rows that are left out because of a gap.
+        merged: the indices of the variables that the rules may have changed.
+    """
+
+    used: Rows
+    training: Rows
+    held_out: Rows
+    incomplete: Rows
+    merged: set[int]
+    shortage: Shortage | None
+
+
+def guarded_rows(rows: Rows, training: int, fit: TableFit, min_count: int) -> SiteRows:
+    """Apply the site's rules to its rows, of which the first ``training`` ones are not held out."""
+    study = rows.study
+    is_training = np.arange(len(rows)) < training
+    is_usable = fit.are_usable(rows)
+    is_offered = is_usable & (is_training | fit.is_for_estimates)
+    is_kept = is_usable & _have_full_class(rows, is_offered, min_count)
+    kept = rows if is_kept.all() else rows[is_kept]
+    training = int(np.count_nonzero(is_kept & is_training))
+    used = kept if fit.is_for_estimates else kept[:training]
+
+    merged = merge_rare_values(kept, len(used), min_count, has_curves=fit.has_curves) if len(used) else set()
+    merged = merged if min_count > 1 else set()
+    if names := [study.inputs[index].name for index in sorted(merged)]:
+        log.info("rare values of %s join values that %d rows share (--min-count)", listed(names, 20), min_count)
+    if rare := int(np.count_nonzero(is_offered & ~is_kept)):
+        log.info("left out %s of classes with fewer than %d rows (--min-count)", count_of(rare, "row"), min_count)
+        merged.add(len(study.inputs))
+    shortage = _shortage(used, int(np.count_nonzero(is_offered)), fit, min_count) if min_count > 1 else None
+    return SiteRows(used, kept[:training], kept[training:], rows[~is_usable], merged, shortage)
+
+
+def _have_full_class(rows: Rows, is_counted: NDArray[np.bool], min_count: int) -> NDArray[np.bool]:
+    """Return for each row whether its class is frequent. The first gradient has the sum of each class's rows."""
+    if not rows.study.label.levels:
+        return np.ones(len(rows), bool)
+    labels = rows.labels[is_counted]
+    full = [index for index in range(len(rows.study.label.levels)) if np.count_nonzero(labels == index) >= min_count]
+    return np.isin(rows.labels, full)
+
+
+def _shortage(used: Rows, offered: int, fit: TableFit, min_count: int) -> Shortage | None:
+    kind = "complete row" if fit.is_for_estimates else "training row"
+    parameters = fewest_parameters(used)
+    few_rows = Shortage(
+        "few_rows",
+        f"this site has {count_of(offered, kind)}, and needs {ROWS_PER_PARAMETER} for each coefficient, and at least "
+        f"{max(2 * min_count, ROWS_PER_PARAMETER * parameters)} in all",
+    )
+    if offered < 2 * min_count:
+        return few_rows
+    # Estimates would be biased if a site sent the rows of one class, and withheld those of the other.
+    fewest_classes = 2 if fit.is_for_estimates else 1
+    if used.study.label.levels and len(np.unique(used.labels)) < fewest_classes:
+        return Shortage("few_cases", f"too few classes have {count_of(min_count, kind)} at this site (--min-count)")
+    if used.study.event and (events := int(used.events.sum())) < min_count:
+        return Shortage("few_cases", f"this site has {count_of(events, 'event')}, and --min-count is {min_count}")
+    return few_rows if len(used) < ROWS_PER_PARAMETER * parameters else None

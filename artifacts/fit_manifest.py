@@ -1,0 +1,29 @@
+"""Describe a model that is solved from sums. It has no graph, because fedbus's own code computes with it."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from fedbus.artifacts.manifest import MAX_NAME_LENGTH, ArtifactFile, TrainableTensor
+from fedbus.artifacts.model_specs import ManifestPart, VectorSpec
+
+
+class FitManifest(ManifestPart):
+    """The manifest of a fit. Its only file has the role `trainable`, and is the base model as JSON.
+
+    Attributes:
+        kind: the task type that scores the model.
+        sums: the number of integers in each update of the first round.
+        trainable_count: the fewest coefficients that the schema demands. The rows decide their final number.
+    """
+
+    version: Literal[1] = 1
+    name: Annotated[str, Field(max_length=MAX_NAME_LENGTH)]
+    kind: str
+    model: VectorSpec
+    sums: Annotated[int, Field(gt=0)]
+    trainable: tuple[TrainableTensor, ...] = ()
+    trainable_count: Annotated[int, Field(gt=0)]
+    files: dict[str, ArtifactFile]
