@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import io
+import math
 import os
 import pty
 import random
@@ -35,10 +36,13 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
 from benchmarks.rehearsal.steps import give_lesson
+from fedbus import simulate
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW
 from fedbus.agents.tools.lesson.model_folder import default_folder
+from fedbus.agents.tools.sites.learner import SiteSetup
+from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
 from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.data.dataset import load_dataset
 
@@ -61,6 +65,13 @@ OWN = ("trouser", "sneaker", "bag", "coat", "ankle boot")
 """Classes of the images that a visitor of the dashboard adds in one of the views."""
 TAUGHT = ("dress", "sneaker", "bag")
 """Classes that a visitor of another site teaches a model."""
+RISK_FACTORS = {
+    "sex": {"female": 0.0, "male": 0.1},
+    "admission": {"elective": 0.0, "emergency": 0.8, "transfer": 0.4},
+    "smoking": {"current": 0.0, "former": -0.3, "never": -0.6},
+    "diabetes": {"no": 0.0, "yes": 0.5},
+}
+"""What each category adds to the log-odds of a made-up patient."""
 
 
 class Fedbus:
@@ -448,6 +459,56 @@ async def sites() -> None:
         await browser.close()
 
 
+def patient(draw: random.Random) -> dict[str, object]:
+    """Return a made-up patient. Age, BMI and CRP have nonlinear effects."""
+    age = draw.randint(30, 90)
+    bmi = round(draw.triangular(16, 40, 25), 1)
+    crp = round(draw.lognormvariate(1.5, 1.1), 2)
+    cells: dict[str, object] = {"age": age, "BMI": bmi, "CRP": crp}
+    log_odds = -2.5 + 0.05 * max(0, age - 55) + 0.012 * (bmi - 26) ** 2 + 0.5 * math.log1p(crp)
+    for column, effects in RISK_FACTORS.items():
+        level = draw.choice(list(effects))
+        cells[column] = level
+        log_odds += effects[level]
+    risk = 1 / (1 + math.exp(-log_odds))
+    return {**cells, "readmitted": "yes" if draw.random() < risk else "no"}
+
+
+def record_fit(folder: Path) -> None:
+    """Write run.jsonl.gz, the recording of an additive model at three hospitals."""
+    draw = random.Random(3)
+    files = {site: folder / f"{site}.csv" for site in ("bern", "lyon", "oslo")}
+    for file in files.values():
+        patients = [patient(draw) for _ in range(2_000)]
+        rows = [",".join(map(str, cells.values())) for cells in patients]
+        file.write_text("\n".join([",".join(patients[0]), *rows]))
+    summaries = {site: summary_of(SiteSetup(file)) for site, file in files.items()}
+    schema = folder / "schema.json"
+    schema.write_bytes(merged_schema(summaries, "readmitted", None)[0])
+    simulate(sites=files, like=schema, model="additive", name="readmission").record(folder / "run.jsonl.gz")
+
+
+async def fit() -> None:
+    """Take a screenshot of the forest plot and the curves in the report of a fit."""
+    async with contextlib.AsyncExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        await asyncio.to_thread(record_fit, folder)
+        await Fedbus(folder)("report", "run.jsonl.gz", "-o", ".")
+        playwright = await stack.enter_async_context(async_playwright())
+        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
+        # Fit the whole report into the window, so that no bar covers a figure.
+        page = await browser.new_page(viewport={"width": 960, "height": 3000}, device_scale_factor=1.5)
+        await page.goto((folder / "report.html").as_uri())
+        await expect(page.locator("#calibration svg")).to_be_visible()
+        area = await page.locator("#forest").bounding_box()
+        curves = await page.locator("#effect-curves").bounding_box()
+        assert area is not None
+        assert curves is not None
+        area["height"] = curves["y"] + curves["height"] - area["y"]
+        keep("fit", await page.screenshot(clip=area))
+        await browser.close()
+
+
 async def stop(process: asyncio.subprocess.Process) -> None:
     """End a process unless it has ended."""
     with contextlib.suppress(ProcessLookupError):
@@ -474,10 +535,10 @@ async def main(names: list[str]) -> None:
     for name in LEAKS:
         if not names or name in names:
             await leak(name)
-    for take in (element, lesson, sites):
+    for take in (element, lesson, sites, fit):
         if not names or take.__name__ in names:
             await take()
-    if names and {*LEAKS, "element", "lesson", "sites"} >= set(names):
+    if names and {*LEAKS, "element", "lesson", "sites", "fit"} >= set(names):
         return
     async with contextlib.AsyncExitStack() as stack:
         fedbus, address = await stack.enter_async_context(running())

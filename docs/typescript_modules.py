@@ -22,16 +22,18 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
 from fedbus.agents.core.client_protocol.runs import RunLine
+from fedbus.agents.core.fits.study import MISSING
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.learning.task import MAX_JOINED
 from fedbus.agents.core.learning.task_types import TRAITS, TaskTraits
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
+from fedbus.agents.core.rounds.fit_settings import OF_AVERAGING
 from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
-from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_FIT_ROUNDS, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, SiteState
@@ -41,7 +43,7 @@ from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS, SharedModel
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
-from fedbus.agents.core.views.doubts import BETTER_RECALL, USEFUL_AUC
+from fedbus.agents.core.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
 from fedbus.agents.core.views.metric import HIDDEN_GAP
 from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
@@ -195,6 +197,11 @@ MODULES = {
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
             "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
             "USEFUL_AUC": ("From this mean AUC on, probabilities tell classes apart.", USEFUL_AUC),
+            "GUESSED_AUC": ("Up to this mean AUC, probabilities are hardly better than a guess.", GUESSED_AUC),
+            "CONCORDANCE": ("Name of the score of a survival model.", CONCORDANCE),
+            "MAX_FIT_ROUNDS": ("The setting `rounds` of a fit, which only limits it.", MAX_FIT_ROUNDS),
+            "MISSING": ("The level that stands for a gap in the result of a fit.", MISSING),
+            "OF_AVERAGING": ("The settings and groups of settings that a fit does not have.", OF_AVERAGING),
             "UNEVEN_RATIO": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN_RATIO),
             "MOST_LISTED_USERS": ("Most users that a summary lists.", MOST_LISTED_USERS),
             "DEFAULT_CRITERION": ("The criterion of a run whose settings do not name one.", DEFAULT_CRITERION),
@@ -275,7 +282,7 @@ ONLY = {
     "Ref": "size sha256",
     "Resizing": "shortest_edge whole",
     "RunConfig": "rounds labelling training kind asynchronous held_back attack protection strategy "
-    "best_by stop_after stop_at sites visitors images_per_user",
+    "best_by stop_after stop_at sites visitors images_per_user fit",
     "RunDataset": "scaling table",
     "TextClassifierSpec": "tokens vocabulary padding classes",
     "TextSpec": "tokens classes",
@@ -293,7 +300,7 @@ UNUSED = {
     "ImagesLabelled": "shard dropped provider model prompt_version prompt_tokens completion_tokens",
     "Manifest": "mode build",
     "MasksSummed": "sum inputs",
-    "ModelEvaluated": "model images",
+    "ModelEvaluated": "model",
     "ModelPublished": "parent inputs_digest strategy examples server_state clip_norm negative_variances",
     "ReportedMetrics": "fetch_s platform",
     "RoundClosed": "accepted rejected",

@@ -1,6 +1,7 @@
 /** The dashboard as a single file without a gateway. It shows the runs embedded in it, and recordings that are opened. */
 import { render } from 'preact';
 import { App } from './dashboard/app';
+import { SiteReport } from './dashboard/fit/site_report';
 import { Model, type ReportParts } from './dashboard/model';
 import { hrefOf, parseRoute, runsOf } from './dashboard/route';
 import { hasSweep, openSweptRun, ServedSweep } from './dashboard/served_sweep';
@@ -12,16 +13,20 @@ import { UserSummary } from './schemas/generated/results';
 import './dashboard/style.css';
 
 const root = document.getElementById('app')!;
+const site = new TextDecoder().decode(embedded('site'));
 const model: Model = new Model(null, () => {
   document.title = 'run' in model.route ? `${model.route.run} – fedbus` : 'fedbus';
-  render(<App model={model} />, root);
+  const [run] = model.opened.values();
+  render(site === '' ? <App model={model} /> : run && <SiteReport run={run} site={site} />, root);
 });
 
+function embedded(name: string): Uint8Array<ArrayBuffer> | undefined {
+  const script = document.querySelector(`script[type="application/fedbus-${name}"]`);
+  return script === null ? undefined : fromBase64(script.textContent!.trim());
+}
+
 function reportParts(): ReportParts {
-  const [users, photos, rounds] = ['users', 'photos', 'rounds'].map((name) => {
-    const script = document.querySelector(`script[type="application/fedbus-${name}"]`);
-    return script === null ? undefined : fromBase64(script.textContent!.trim());
-  });
+  const [users, photos, rounds] = ['users', 'photos', 'rounds'].map(embedded);
   return {
     measured: users && parseJson(users, UserSummary, 'the accuracy for each user'),
     photos: photos && parseJson(photos, Photos, 'the photos'),

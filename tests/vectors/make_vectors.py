@@ -46,6 +46,7 @@ from fedbus.artifacts.ort_training.building.graphs import LEARNING_RATE_INITIALI
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 from fedbus.artifacts.pixels import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref
+from tests.vectors.fits import coefficient_cases
 from tests.vectors.local_steps import local_step_cases
 from tests.vectors.page_rules import page_rule_cases
 from tests.vectors.protection import protection_cases
@@ -85,6 +86,7 @@ def all_vectors() -> dict[str, object]:
         "protection": protection_cases(),
         "speed": {"products": base64.b64encode(products_model()).decode()},
         "page_rules": page_rule_cases(),
+        "coefficients": coefficient_cases(),
         "run_views": view_cases(),
         "tasks": task_cases(),
         "local_steps": local_step_cases(),

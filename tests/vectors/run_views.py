@@ -30,6 +30,7 @@ from fedbus.bus.recording.files import load_recording
 from tests.asynchronous_run import World, simulate
 from tests.builders import ANY_REF, BASE_REF, RUN, assigned, config, labelled, planned, run_started
 from tests.conftest import SMALL_RUN
+from tests.vectors.fits import converging_fit
 from tests.vectors.view_case import (
     NATIVE,
     OTHER_REF,
@@ -531,5 +532,6 @@ def view_cases() -> list[dict[str, Any]]:
         *cases,
         *(storm(seed, 100).json(f"a storm, {seed}") for seed in range(4)),
         at_sites().json("a run at sites"),
+        converging_fit().json("a fit"),
         *(with_visitors(kind).json(f"a run with visitors: {kind}") for kind in KINDS),
     ]

@@ -7,6 +7,7 @@ import { FILE_SUFFIX, type GatewayLink, isMissing, type Model, type OpenRun } fr
 import { AuditPage } from './pages/audit';
 import { ComparePage } from './pages/compare';
 import { EventsPage } from './pages/events';
+import { FitPage } from './pages/fit';
 import { NewRunPage } from './pages/new_run';
 import { RoundPage } from './pages/round';
 import { RunPage } from './pages/run';
@@ -161,7 +162,7 @@ function RunRoute({ route }: { route: Extract<Route, { run: string }> }): JSX.El
 function RunView({ route, run }: { route: Extract<Route, { run: string }>; run: OpenRun }): JSX.Element {
   switch (route.view) {
     case 'run':
-      return <RunPage run={run} />;
+      return run.playback.view.has.fit ? <FitPage run={run} /> : <RunPage run={run} />;
     case 'round':
       return <RoundPage run={run} number={route.round} />;
     case 'user':

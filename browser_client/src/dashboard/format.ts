@@ -82,8 +82,11 @@ export function megabytes(bytes: number): string {
 }
 
 /** Format the completed rounds: "3 / 10". A run that needed fewer than planned has only their number. */
-export const roundsText = (view: RunView): string =>
-  `${roundsDone(view)}${roundsNeeded(view) < view.rounds_planned || view.rounds_planned === NO_LAST_ROUND ? '' : ` / ${view.rounds_planned}`}`;
+export function roundsText(view: RunView): string {
+  const isOpenEnded = view.has.fit || view.rounds_planned === NO_LAST_ROUND;
+  if (isOpenEnded || roundsNeeded(view) < view.rounds_planned) return String(roundsDone(view));
+  return `${roundsDone(view)} / ${view.rounds_planned}`;
+}
 
 /** Name who does a task, in the middle of a sentence. */
 export const workerOf = (has: RunView['has']): string =>
@@ -223,6 +226,7 @@ export function statusText(view: RunView, round: RoundView | null): string {
   if (view.has.visitors && (round.failed || round.model !== null)) return `round ${round.round} has ended`;
   const awaited = shortList(awaitedUsers(view, round.model === null ? 'update' : 'scores'), 3);
   if (awaited !== '') return `round ${round.round} waits for ${round.model === null ? '' : 'the scores of '}${awaited}`;
+  if (round.ended_at === null && view.has.fit) return `collecting the sums of round ${round.round}`;
   if (round.ended_at === null)
     return `training in round ${round.round} of ${view.has_stop_rule ? 'at most ' : ''}${view.rounds_planned}`;
   return round.model === null

@@ -3,7 +3,7 @@
  * holds its value in both cases. Mirrors agents/core/views/metric.py.
  */
 import { scoredRounds } from '../runs/best';
-import { traitsOf } from '../runs/contents';
+import { type TaskTraits, traitsOf } from '../runs/contents';
 import {
   classOf,
   criteriaIn,
@@ -20,7 +20,7 @@ import type { RunView } from '../runs/run_view';
 import { DEFAULT_KIND } from '../schemas/generated/constants';
 import type { Score } from '../schemas/generated/events';
 import { MEASURES, R2 as R2_MEASURE } from '../schemas/generated/measures';
-import { DEFAULT_CRITERION, HIDDEN_GAP } from '../schemas/generated/results';
+import { CONCORDANCE, DEFAULT_CRITERION, HIDDEN_GAP } from '../schemas/generated/results';
 import { NONE, percent, signedPoints, toSignificant } from './format';
 
 export interface Metric {
@@ -97,8 +97,15 @@ export function furtherCriterion({ best_by, has }: RunView, score: Score | undef
   return score.accuracy - score.recall >= HIDDEN_GAP ? 'recall' : null;
 }
 
+/** Return the criterion that the report of a fit shows: the AUC, R² or the concordance. */
+export function fitCriterion({ classes, quantity }: TaskTraits): string {
+  if (classes) return 'auc';
+  return quantity ? DEFAULT_CRITERION : `max:${CONCORDANCE}`;
+}
+
 /** Return the `criteriaIn` of the run's newest score, or the expected ones. The first is the run's main measure. */
 export function reportedCriteria(view: RunView): readonly [string, ...string[]] {
+  if (view.kind === 'survival') return [fitCriterion(view.has)];
   // Own code chooses its measures, also for held-out examples on the server.
   if (view.has.held_out && view.kind !== 'code') return [DEFAULT_CRITERION, 'loss'];
   const score =

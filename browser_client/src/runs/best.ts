@@ -30,8 +30,10 @@ export const areComparable = ({ pooled }: RunView, a: number, b: number): boolea
  * Return the round with the best value of `best_by` on the selection half, then the lowest loss and number. If a round
  * has no halves, all examples decide, and the result has none either. Returns null before the first evaluation.
  * Only rounds that are comparable with the newest one compete. Own code may lack the value: then none is best.
+ * A round of a fit only leads to the next one, so the newest is the best.
  */
 export function bestRound(view: RunView): ScoredRound | null {
+  if (view.has.fit) return scoredRounds(view).at(-1) ?? null;
   const scored = scoredRounds(view)
     .filter(({ round }, _, all) => areComparable(view, round, all.at(-1)!.round))
     .filter(({ score }) => view.has.held_out || merit(score, view.best_by) > -Infinity);

@@ -31,6 +31,8 @@ export const BEFORE_START = {
   backdoor: false,
   /** Rounds have places, which wait for visitors as long as it takes. */
   visitors: false,
+  /** The model comes from sums. The run ends when it has converged, and only its last model counts. */
+  fit: false,
 };
 export type RunContents = Readonly<typeof BEFORE_START>;
 
@@ -43,6 +45,7 @@ export const contentsOf = ({ config, simulated }: DataOf<'fedbus.run.started'>):
   ...(config.visitors && { labels: false, held_out: config.visitors.has_held_out, predictions: false, visitors: true }),
   ...(config.protection && { user_figures: false, budget: true, helpers: config.protection.helpers }),
   backdoor: config.attack?.kind === 'backdoor',
+  fit: config.fit !== null,
 });
 
 /** Return true if an evaluation follows each model. */

@@ -30,13 +30,14 @@ export class RunCost {
     const planned = this.#plans.get(round);
     if (this.#started === null || planned === undefined) return;
     const [plan, plannedAt] = planned;
-    const { strategy, training, protection } = this.#started.config;
+    const { strategy, training, protection, fit } = this.#started.config;
     const keepsState = strategy === 'scaffold' || training.personal.length > 0 || training.ditto > 0;
     const hasControl = strategy === 'scaffold' && plan.server_state !== null;
     const hasState = keepsState && (round > 1 || this.#started.forked_from !== null);
     // Control variates and states are float32 vectors as long as the model.
     const vector = plan.base_model.size;
-    const update = encodedSize(protection === null ? training.encoding : 'masked', Math.floor(vector / 4));
+    const unmasked = fit === null ? training.encoding : 'sums';
+    const update = encodedSize(protection === null ? unmasked : 'masked', plan.sums || Math.floor(vector / 4));
     const sends = Number(this.#started.partition !== 'central');
     const cost = {
       bytes_up: sends * updates * (update + vector * Number(keepsState)),

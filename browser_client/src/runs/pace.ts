@@ -24,7 +24,8 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   const finished = rounds.find((round) => roundSeconds(round) !== null);
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
   const inRound = roundLeft(newest, now, clients);
-  if (finished === undefined) return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
+  if (finished === undefined || view.has.fit)
+    return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
   const begun = (secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0) - newest.paused_s;
   const usual = Math.min(
     secondsBetween(finished.started_at, finished.published_at)! - finished.paused_s,

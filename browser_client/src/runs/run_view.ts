@@ -130,9 +130,9 @@ export const measuresOwn = (view: RunView): boolean =>
 export const roundsDone = ({ rounds }: RunView): number =>
   [...rounds.values()].filter(({ model }) => model !== null).length;
 
-/** Return the number of rounds that the run needs. A stop rule or a spent privacy budget completes it early. */
+/** Return the number of rounds that the run needs. A stop rule, a spent budget or convergence completes it early. */
 export const roundsNeeded = (view: RunView): number =>
-  (view.has_stop_rule || view.has.budget) && view.status === 'completed'
+  (view.has_stop_rule || view.has.budget || view.has.fit) && view.status === 'completed'
     ? view.visitors
       ? (currentRound(view)?.round ?? 0)
       : roundsDone(view)

@@ -2,6 +2,7 @@
 import { DEFAULT_CLIP_NORM, LABELLERS_OF, SETTING_HELP, SETTING_KEYS } from '../schemas/generated/settings';
 import { NO_LAST_ROUND, type Progress, type Simulated } from '../schemas/generated/events';
 import type { Ref } from '../schemas/generated/protocol';
+import { OF_AVERAGING } from '../schemas/generated/results';
 
 /** Settings as text, by dotted name. */
 export type Flat = ReadonlyMap<string, string>;
@@ -57,6 +58,7 @@ export interface RunStart {
 const NOT_AT_SITES = /^(images_per_user|partition|labelling\..*|quorum\.(grace_s|extensions))$/;
 const NOT_IN_CODE = /^training\.(epochs|select|batch_size|augmentation.*)$/;
 const NOT_WITH_VISITORS = /^(users|fraction|data|partition|labelling\..*|quorum\.(deadline_s|extensions))$/;
+const NOT_IN_FITS = new Set<string>([...OF_AVERAGING, 'max_update_norm', 'best_by', 'base model']);
 
 /** Digits of a SHA-256 that are shown: enough to distinguish two objects. */
 const DIGEST_DIGITS = 12;
@@ -90,6 +92,7 @@ export function settingsOf(start: RunStart | null): Flat {
   const isUsed = (name: string): boolean =>
     !(all.has('sites') && NOT_AT_SITES.test(name)) &&
     !(all.has('visitors.places') && NOT_WITH_VISITORS.test(name)) &&
+    !(all.has('fit') && NOT_IN_FITS.has(name.split('.')[0]!)) &&
     !(all.has('code_digest') && NOT_IN_CODE.test(name)) &&
     (labeller === undefined || (labellersOf.get(name)?.includes(labeller) ?? true));
   // A config without a task type is for images, the only examples that are augmented.
@@ -111,6 +114,7 @@ export function trainsOnAll(start: RunStart | null): boolean {
 /** Return the label for the number of processed training examples, which includes each epoch and augmented copy. */
 export function processedLabel(start: RunStart | null): string {
   const settings = flatten(start?.config);
+  if (settings.has('fit')) return 'rows';
   if (settings.has('sites')) return 'training examples';
   const epochs = settings.get('training.epochs') ?? '1';
   // Only misclassified images are augmented.

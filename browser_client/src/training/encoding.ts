@@ -35,6 +35,7 @@ export function encodedSize(encoding: string, count: number): number {
   if (encoding === 'float32') return 4 * count;
   if (encoding === 'float16') return 2 * count;
   if (encoding === 'int8') return 4 * Math.ceil(count / BLOCK) + count;
+  if (encoding === 'sums') return 8 * count;
   // A masked update ends with three reported figures.
   if (encoding === 'masked') return 8 * (count + 3);
   return 8 * keptOf(count, parseFloat(encoding.replace('topk:', '')));

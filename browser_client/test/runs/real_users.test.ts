@@ -70,7 +70,7 @@ test('only rounds with the sites of the newest one compete', () => {
       [0.2, ['lyon']],
     ] as const
   ).map(([loss, users], round) => {
-    add('model.evaluated', { round, users, best_by: 'loss', base: { loss: 0.1 }, updated: { loss } });
+    add('model.evaluated', { round, images: 60, users, best_by: 'loss', base: { loss: 0.1 }, updated: { loss } });
     return bestRound(view)?.round;
   });
   expect([best, reportedCriteria(view)]).toEqual([[0, 1, 1, 0], ['loss']]);
@@ -79,7 +79,7 @@ test('only rounds with the sites of the newest one compete', () => {
 test('a named mean is shown, but not judged', () => {
   const { view, add } = started();
   const score = { accuracy: null, loss: null, metrics: { reward: -2 } };
-  add('model.evaluated', { round: 0, users: SITES, base: score, updated: score });
+  add('model.evaluated', { round: 0, images: 60, users: SITES, base: score, updated: score });
   const metric = metricBy(reportedCriteria(view)[0], view.kind);
   expect([metric.name, toneOf(metric, 1), bestRound(view)]).toEqual(['reward', undefined, null]);
   expect(scoreText(view.base!)).toBe('reward -2.000');
@@ -88,7 +88,7 @@ test('a named mean is shown, but not judged', () => {
 test('without real users, a loss of null was not finite', () => {
   const { view, add } = started([]);
   const score = { accuracy: 0.5, loss: null };
-  add('model.evaluated', { round: 0, base: score, updated: score });
+  add('model.evaluated', { round: 0, images: 60, base: score, updated: score });
   expect(view.base!.loss).toBe(10_000);
 });
 

@@ -31,7 +31,7 @@ describe('protocol', () => {
     const steps = { kind: 'image-classification', select: 'mismatched', batch_size: null, time_limit_s: null };
     const methods = { statistics: 0, momentum: 0, weight_decay: 0, proximal: 0, personal: [], ditto: 0 };
     const more = { has_control: false, control: null, protection: null, corrections: 'exact' };
-    const defaults = { ...steps, ...methods, ...more };
+    const defaults = { ...steps, ...methods, ...more, sums: 0 };
     expect({ ...defaults, ...samples.spec }).toMatchObject(spec as unknown as Record<string, unknown>);
     expect(spec.augmentation.cos).toHaveLength(21);
   });

@@ -247,7 +247,8 @@ function Results({ names, runs }: Compared): JSX.Element {
     [`latest ${name}`, latest(DEFAULT_CRITERION)],
     [
       `${name === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange} vs. base model`,
-      views.map(({ kind }, at) => {
+      views.map(({ kind, has }, at) => {
+        if (has.fit) return '–';
         const [base, last] = [valueOf(at, 0, DEFAULT_CRITERION), valueOf(at, -1, DEFAULT_CRITERION)];
         return base === null || last === null || !areComparable(views[at]!, 0, models[at]!.at(-1)!.round)
           ? '–'
@@ -298,7 +299,7 @@ function bestText(view: RunView, isNamed: boolean): string {
   if (best === null) return '–';
   const metric = metricBy(view.best_by, view.kind);
   const value = metric.text(valueIn(resultOf(view, best), view.best_by, view.best_by));
-  return `${isNamed ? `${metric.name} ` : ''}${value}, ${roundName(best.round)}`;
+  return `${isNamed ? `${metric.name} ` : ''}${value}, ${view.has.fit ? 'last model' : roundName(best.round)}`;
 }
 
 /** One measure of each class on all held-out examples, rare classes first. A class's accuracy is its recall. */

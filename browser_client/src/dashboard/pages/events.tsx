@@ -280,6 +280,7 @@ export function summaryOf(entry: Entry): string {
   switch (event?.type) {
     case 'fedbus.run.started':
       if (event.data.config.visitors) return `rounds of ${event.data.users} places for visitors`;
+      if (event.data.config.fit) return `${event.data.users} users, ${event.data.config.fit} model`;
       return `${event.data.users} users, ${event.data.config.rounds} rounds`;
     case 'fedbus.update.submitted':
       return event.data.client === user ? where : `${where} by ${event.data.client}`;

@@ -68,6 +68,9 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const isUnscored = phase === 'published' && run.playback.latest('evaluation.failed', number) !== null;
   const lacksScores = isUnscored || round.isDropped || !hasEvaluations(view.has);
   const cost = view.cost.rounds.get(number);
+  if (view.has.fit && number > view.rounds_planned) {
+    return <Notice title={`Round ${number}`}>This run has no such round.</Notice>;
+  }
   if (view.rounds_planned > 0 && number > roundsNeeded(view)) {
     return <Notice title={`Round ${number}`}>This run has only {quantity(roundsNeeded(view), 'rounds')}.</Notice>;
   }
@@ -98,7 +101,11 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
               metric={metricBy(criterion, view.kind)}
               label={`${metricBy(criterion, view.kind).name}${measuredOn(criterion, `held-out ${things}`)} after this round`}
               value={valueIn(round.score, criterion, view.best_by)}
-              before={areComparable(view, number - 1, number) ? valueIn(before, criterion, view.best_by) : null}
+              before={
+                !view.has.fit && areComparable(view, number - 1, number)
+                  ? valueIn(before, criterion, view.best_by)
+                  : null
+              }
             />
           ),
         )}
@@ -118,7 +125,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         {view.has.user_figures && !view.visitors && (
           <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />
         )}
-        {view.has.budget && (
+        {view.has.budget && !view.has.fit && (
           <>
             <Figure
               value={round.privacy === null ? '–' : epsilonText(round.privacy.epsilon)}
@@ -137,7 +144,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           <Card title="Updates">
             <Quorum run={run} round={round} />
             <UserGrid run={run} round={round} />
-            {round.learning_rate !== null && !settingsOf(runStartOf(run)).has('code_digest') && (
+            {round.learning_rate !== null && !view.has.fit && !settingsOf(runStartOf(run)).has('code_digest') && (
               <p class="lead">{learningRateText(round.learning_rate)}</p>
             )}
             {cost !== undefined && (

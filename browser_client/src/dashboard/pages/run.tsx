@@ -112,19 +112,23 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       {sections > 4 && (
         <div class="columns">
           {view.has.labels && <Clients view={view} />}
-          <Card
-            title="Latest events"
-            aside={<Link to={{ view: 'events', run: name, filter: '', sequence: null }}>All events</Link>}
-          >
-            <EventList
-              entries={playback.entries
-                .slice(Math.max(0, playback.position - LATEST_EVENTS), playback.position)
-                .reverse()}
-            />
-          </Card>
+          <LatestEvents run={run} />
         </div>
       )}
     </>
+  );
+}
+
+export function LatestEvents({ run: { playback } }: { run: OpenRun }): JSX.Element {
+  const name = useRunName();
+  const latest = playback.entries.slice(Math.max(0, playback.position - LATEST_EVENTS), playback.position);
+  return (
+    <Card
+      title="Latest events"
+      aside={<Link to={{ view: 'events', run: name, filter: '', sequence: null }}>All events</Link>}
+    >
+      <EventList entries={latest.reverse()} />
+    </Card>
   );
 }
 
@@ -146,7 +150,7 @@ function NoScores({ run: { playback } }: { run: OpenRun }): JSX.Element {
   );
 }
 
-function RunHeading({ run }: { run: OpenRun }): JSX.Element {
+export function RunHeading({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
   const model = useModel();
   const { view } = run.playback;
@@ -160,7 +164,7 @@ function RunHeading({ run }: { run: OpenRun }): JSX.Element {
   const areAllThere = [...view.real_users].every(
     ([user, { joined }]) => joined?.problem === null && connections.get(user) === 'connected',
   );
-  const left = areAllThere ? timeLeft(view, now).run : null;
+  const left = areAllThere && !view.has.fit ? timeLeft(view, now).run : null;
   return (
     <Heading title={name}>
       <Chip kind={view.status}>{view.status}</Chip>
@@ -229,7 +233,7 @@ function Subject({ run }: { run: OpenRun }): JSX.Element {
 }
 
 /** Explain why a run ended before its last round or missed its target, with a link to a failed round. */
-function Ended({ view }: { view: RunView }): JSX.Element | null {
+export function Ended({ view }: { view: RunView }): JSX.Element | null {
   const name = useRunName();
   const done = roundsDone(view);
   if (roundsNeeded(view) < view.rounds_planned || (view.has_stop_rule && view.status === 'completed')) {
@@ -255,7 +259,7 @@ function Ended({ view }: { view: RunView }): JSX.Element | null {
   );
 }
 
-function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
+export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
   const name = useRunName();
   const { view } = run.playback;
   if (round === null && !view.has.labels) {
@@ -344,7 +348,7 @@ export function Quorum({ run, round }: { run: OpenRun; round: RoundView }): JSX.
   );
 }
 
-function Rounds({ view }: { view: RunView }): JSX.Element | null {
+export function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const name = useRunName();
   // The next round can have been requested when a run completes early.
   const rounds = [...view.rounds.values()]
@@ -353,7 +357,7 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const [shown, pager] = usePage(rounds, ROUNDS_PER_PAGE, (first, last) => `${first.round} to ${last.round}`);
   if (rounds.length === 0) return null;
   const longest = rounds.reduce((most, round) => Math.max(most, roundSeconds(round) ?? 0), 0);
-  const best = bestRound(view);
+  const best = view.has.fit ? null : bestRound(view);
   const metric = metricOf(view.kind);
   const own = ownAccuracyByRound(view);
   const things = thingsOf(view.kind);
@@ -362,6 +366,8 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
   const further = furtherCriterion(view, scoredRounds(view).at(-1)?.score);
   const reported = has.held_out || view.base !== null ? reportedCriteria(view) : ([] as string[]);
   const named = reported.filter(isNamed);
+  const hasExamples = has.user_figures && !visitors && !has.fit;
+  const hasEpsilon = has.budget && !has.fit;
   const head = [
     'Round',
     further !== null && capital(metricBy(further, view.kind).name),
@@ -389,17 +395,18 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
     ...named.map((each) => metricBy(each, view.kind).name),
     view.pooled.size > 0 && {
       text: 'Scored at',
-      title: 'Only rounds with the same sites as the newest one compete for the best',
+      title: has.fit
+        ? 'Sites in the pooled score'
+        : 'Only rounds with the same sites as the newest one compete for the best',
     },
     ...(visitors?.counts(0) ?? []).map(([label]) => capital(label)),
     visitors ? 'Places' : 'Updates',
     'Rejected',
-    has.user_figures
-      ? !visitors && {
-          text: 'Trained on',
-          title: has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites',
-        }
-      : 'ε so far',
+    hasExamples && {
+      text: 'Trained on',
+      title: has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites',
+    },
+    hasEpsilon && 'ε so far',
     { text: 'MB up', title: 'Megabytes that all users together sent' },
     { text: 'MB down', title: 'Megabytes that all users together received' },
     'Duration',
@@ -443,8 +450,8 @@ function Rounds({ view }: { view: RunView }): JSX.Element | null {
           {countedUpdates(round)} / {round.users}
         </td>
         <td data-tone={rejected > 0 ? 'loss' : undefined}>{rejected}</td>
-        {has.user_figures && !visitors && <td>{counted(round.trained_images)}</td>}
-        {has.budget && <td>{round.privacy && epsilonText(round.privacy.epsilon)}</td>}
+        {hasExamples && <td>{counted(round.trained_images)}</td>}
+        {hasEpsilon && <td>{round.privacy && epsilonText(round.privacy.epsilon)}</td>}
         <td>{cost ? megabytes(cost.bytes_up) : NONE}</td>
         <td>{cost ? megabytes(cost.bytes_down) : NONE}</td>
         <td class="time">

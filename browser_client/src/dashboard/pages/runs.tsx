@@ -7,7 +7,7 @@ import { displayName } from '../../runs/details';
 import { duration } from '../../runs/durations';
 import { NO_LAST_ROUND } from '../../schemas/generated/events';
 import type { RunLine } from '../../schemas/generated/gateway';
-import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { DEFAULT_CRITERION, MAX_FIT_ROUNDS } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { capital, counted, quantity, roundName, shortList } from '../format';
 import { metricBy, metricOf, sharedName, toneOf } from '../metric';
@@ -108,6 +108,9 @@ function Line(props: {
   const metric = metricOf(kind);
   // A stop rule or a spent privacy budget completes a run early.
   const isEarly = status === 'completed' && models < rounds && !line.has_visitors;
+  // Recognise a fit by its limit of rounds, because the list has no settings.
+  const isFit = line.is_at_sites && rounds === MAX_FIT_ROUNDS;
+  const isOpenEnded = isFit || rounds === NO_LAST_ROUND;
   const by = best_by === (further || DEFAULT_CRITERION) ? '' : ` ${metricBy(best_by, kind).name}`;
   // Other sites may have measured the base model.
   const gain = line.is_at_sites || accuracy === null || base === null || models === 0 ? null : accuracy - base;
@@ -134,8 +137,8 @@ function Line(props: {
         <Chip kind={status}>{status}</Chip>
       </td>
       <td class="progress wide">
-        {rounds !== NO_LAST_ROUND && <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />}
-        {rounds === NO_LAST_ROUND ? counted(models) : isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}
+        {!isOpenEnded && <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />}
+        {isOpenEnded ? counted(models) : isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}
       </td>
       <td>
         {further !== '' ? (
@@ -151,7 +154,7 @@ function Line(props: {
             {gain !== null && <small data-tone={toneOf(metric, gain)}>{metric.change(gain)}</small>}
           </>
         )}
-        {best !== null && best !== models && (
+        {best !== null && best !== models && !isFit && (
           <small class="best">
             best{by}: {roundName(best)}
           </small>

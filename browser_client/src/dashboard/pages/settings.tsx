@@ -14,7 +14,7 @@ export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
     <>
       <Heading title="Settings">
         <span class="actions">
-          {model.hasRole('admin') && run.playback.view.has.labels && (
+          {model.hasRole('admin') && run.playback.view.has.labels && !run.playback.view.has.fit && (
             <Link to={{ view: 'new', like: name, data: '' }}>New run with these settings</Link>
           )}
         </span>

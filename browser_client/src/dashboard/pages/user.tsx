@@ -103,14 +103,15 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
           </p>
         </Card>
       ) : (
-        assignment !== null && (
+        assignment !== null &&
+        !has.fit && (
           <Examples key={assignment.id} run={run} assignment={assignment} update={has.user_figures ? update : null} />
         )
       )}
       {sections > 1 && (
         <div class="columns">
-          {update !== null && has.user_figures && has.labels && <Training update={update} />}
-          {task.norm !== null && <Norm task={task} round={round} />}
+          {update !== null && has.user_figures && has.labels && !has.fit && <Training update={update} />}
+          {task.norm !== null && !has.fit && <Norm task={task} round={round} />}
         </div>
       )}
       {sections > 2 && (

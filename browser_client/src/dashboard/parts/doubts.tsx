@@ -4,7 +4,7 @@ import { keptRounds, type ScoredRound } from '../../runs/best';
 import { measuredClasses, sum } from '../../runs/class_measures';
 import type { ClassResults } from '../../runs/details';
 import { doubtsOfUsers } from '../../runs/site_answers';
-import { BETTER_RECALL, USEFUL_AUC } from '../../schemas/generated/results';
+import { BETTER_RECALL, GUESSED_AUC, USEFUL_AUC } from '../../schemas/generated/results';
 import { runStartOf } from '../context';
 import { percent } from '../format';
 import type { OpenRun } from '../model';
@@ -13,7 +13,10 @@ import { Warning } from './elements';
 export function Doubts({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element[] {
   const { view } = run.playback;
   const last = keptRounds(view).at(-1);
-  const guess = view.finished_at !== null && last?.round ? unbeatenGuess(last.score, details) : '';
+  // Judge a fit by its probabilities. That of a rare outcome is useful although it never exceeds one half.
+  const isUsefulFit = (last?.score.auc ?? 0) > GUESSED_AUC;
+  const isJudged = view.has.fit ? view.status === 'completed' && !isUsefulFit : view.finished_at !== null;
+  const guess = isJudged && last?.round ? unbeatenGuess(last.score, details) : '';
   const first = guess === '' ? [] : [`the model of round ${last!.round} is no better than always guessing ${guess}`];
   const findings = runStartOf(run)?.findings ?? [];
   const ofSites = doubtsOfUsers(view.real_users.values());

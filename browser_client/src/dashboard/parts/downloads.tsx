@@ -7,18 +7,16 @@ import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
 import { asSentence } from '../format';
 import type { OpenRun } from '../model';
+import { saveFile } from '../save_file';
 import { Card, Problem } from './elements';
 import { hasPhotos } from './photos';
-
-/** Milliseconds for which a file is kept. The browser may first ask where to put it. */
-const KEPT_MS = 120_000;
 
 export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const model = useModel();
   const { view } = run.playback;
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
-  const best = bestRound({ ...view, base: null });
+  const best = view.has.fit ? null : bestRound({ ...view, base: null });
   const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
   const isServed = run.feed !== null && model.me?.run === null;
   const mayTrain = isServed && model.hasRole('train');
@@ -26,10 +24,9 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
     setBusy(path);
     setProblem('');
     try {
-      const href = URL.createObjectURL(isServed ? await model.api!.file(`runs/${view.run}/${path}`) : run.table!);
+      const content = isServed ? await model.api!.file(`runs/${view.run}/${path}`) : run.table!;
       const download = `${view.run}-${path.replace(/^rounds\/(\d+)\//, 'round-$1-')}`;
-      Object.assign(document.createElement('a'), { href, download }).click();
-      setTimeout(() => URL.revokeObjectURL(href), KEPT_MS);
+      saveFile(content, download);
     } catch (error) {
       setProblem(asSentence(messageOf(error)));
     }
@@ -40,13 +37,12 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       {label}
     </button>
   );
+  const format = view.has.classes || view.has.quantity ? ' (ONNX)' : '';
+  const modelLabel = view.has.fit ? 'Model (ONNX)' : `Model of round ${round}${format}`;
+  const exported = view.has.fit ? 'model and its coefficients' : `${best ? 'best' : 'last'} trained model`;
   const buttons = (
     <div class="tools">
-      {mayTrain &&
-        button(
-          `Model of round ${round}${view.has.classes || view.has.quantity ? ' (ONNX)' : ''}`,
-          `rounds/${round}/model.zip`,
-        )}
+      {mayTrain && button(modelLabel, `rounds/${round}/model.zip`)}
       {(isServed || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
       {isServed && button('Report', 'report.html')}
       {mayTrain && hasPhotos(run) && button('Report with photos', 'report-with-photos.html')}
@@ -59,7 +55,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       <Problem>{problem}</Problem>
       <p class="lead">
         <code>{`fedbus model export ${name} --round ${round} -o model`}</code> writes the{' '}
-        {view.visitors ? 'model that pages get' : `${best ? 'best' : 'last'} trained model`}.{' '}
+        {view.visitors ? 'model that pages get' : exported}.{' '}
         {!isServed && !run.table && (
           <>
             <code>fedbus report {name}</code> writes a report, which offers the table.{' '}

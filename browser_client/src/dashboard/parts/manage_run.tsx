@@ -41,7 +41,7 @@ const Unavailable = (): JSX.Element => (
 /** Return the round after the current one, and whether it was already requested. It is null if none can be requested. */
 function nextRound(view: RunView): { readonly round: number; readonly isRequested: boolean } | null {
   const round = (currentRound(view)?.round ?? 0) + 1;
-  return round > (view.has.visitors ? 1 : view.rounds_planned)
+  return round > (view.has.visitors || view.has.fit ? 1 : view.rounds_planned)
     ? null
     : { round, isRequested: (view.rounds.get(round)?.started_at ?? null) !== null };
 }

@@ -64,11 +64,11 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
   if (sites.length > MAX_SITES) sites.sort((a, b) => Number(isWell(a)) - Number(isWell(b)));
   const [shown, more] = useFirstRows(sites, MAX_SITES, 'sites');
   const has = (what: 'score' | 'alone'): boolean =>
-    sites.some(({ evaluations }) => [...evaluations.values()].some((data) => data[what] !== null));
+    !view.has.fit && sites.some(({ evaluations }) => [...evaluations.values()].some((data) => data[what] !== null));
   const aside = (
     <div class="tools">
       {until === undefined && <span class="soft">{tally(sites.map(({ user }) => connections.get(user)))}</span>}
-      {choice}
+      {!view.has.fit && choice}
     </div>
   );
   return (
@@ -121,7 +121,8 @@ function Site(props: SiteProps): JSX.Element {
   // Code without `evaluate` sends the metrics of its training as scores, with the number of its training examples.
   const evaluates = evaluations.get(0)?.problem !== 'no_evaluate';
   const heldOut = joined?.held_out ?? (evaluates ? evaluation?.examples : undefined);
-  const sizes = [examples && quantity(examples, 'training examples'), heldOut && `${counted(heldOut)} held out`];
+  const nouns = view.has.fit ? 'rows' : 'training examples';
+  const sizes = [examples && quantity(examples, nouns), heldOut && `${counted(heldOut)} held out`];
   return (
     <li data-site={user}>
       <div class="tools">
@@ -145,7 +146,7 @@ function Site(props: SiteProps): JSX.Element {
           without it.
         </p>
       )}
-      <SiteScores {...props} />
+      {!view.has.fit && <SiteScores {...props} />}
     </li>
   );
 }

@@ -140,6 +140,7 @@ export type CalibrationGroup = Checked<typeof CalibrationGroup>;
 export const ModelEvaluated = record({
   run: text(),
   round: integer(0),
+  images: integer(1),
   base: Score,
   updated: Score,
   base_halves: optional(Halves),
@@ -289,6 +290,7 @@ export const RunConfig = record({
   stop_at: optional(real),
   sites: withDefault(list(text()), []),
   visitors: optional(VisitorSpec),
+  fit: optional(literal('linear', 'additive')),
 });
 export type RunConfig = Checked<typeof RunConfig>;
 

@@ -14,6 +14,17 @@ export const BINS = 10;
 export const BETTER_RECALL = 1.1;
 /** From this mean AUC on, probabilities tell classes apart. */
 export const USEFUL_AUC = 0.7;
+/** Up to this mean AUC, probabilities are hardly better than a guess. */
+export const GUESSED_AUC = 0.55;
+/** Name of the score of a survival model. */
+export const CONCORDANCE = 'concordance';
+/** The setting `rounds` of a fit, which only limits it. */
+export const MAX_FIT_ROUNDS = 41;
+/** The level that stands for a gap in the result of a fit. */
+export const MISSING = '(missing)';
+/** The settings and groups of settings that a fit does not have. */
+export const OF_AVERAGING = ['rounds', 'fraction', 'training', 'strategy', 'strategy_settings', 'over_norm',
+  'clip_to_median', 'asynchronous', 'equal_weights', 'stop_after', 'stop_at'] as const;
 /** Classes are imbalanced if one has this multiple of the average share. */
 export const UNEVEN_RATIO = 1.2;
 /** Most users that a summary lists. */

@@ -1,0 +1,56 @@
+/** Plot the predicted against the observed outcomes in groups of held-out rows. */
+import type { JSX } from 'preact';
+import type { CalibrationGroup } from '../../schemas/generated/events';
+import type { FitResult } from '../../schemas/generated/results';
+import { capital, quantity } from '../format';
+import { linearAxis, rangeOf, scaleOf } from './axes';
+import { Drawing, inGroups, panelsAcross, sideBySide, type Strip } from './drawing';
+import { grouped } from './effects';
+import { AXIS_HEIGHT, BottomAxis, DASHES, GAP, INK, Label, LeftAxis, leftAxisWidth, LINE } from './marks';
+import { numberText } from './numbers';
+
+/** Ten points look lost in a wider panel. */
+const WIDEST_PANEL = 380;
+const CAPTION =
+  'Each point is a group of held-out rows with similar predictions. On the dashed diagonal, predictions are right on average.';
+
+export function Calibration(props: { result: FitResult; groups: readonly CalibrationGroup[] }): JSX.Element | null {
+  const outcomes = grouped(props.groups, ({ outcome }) => outcome);
+  if (outcomes.length === 0) return null;
+  const draw = (width: number): Strip[] => {
+    const across = Math.min(outcomes.length, panelsAcross(width));
+    const panelWidth = Math.min(WIDEST_PANEL, Math.floor(width / across));
+    const panels = outcomes.map((groups) => panelOf(props.result, groups, panelWidth));
+    return inGroups(panels, across).map(sideBySide);
+  };
+  return <Drawing id="calibration" title="Calibration" caption={CAPTION} draw={draw} />;
+}
+
+function panelOf({ family, classes, predicts }: FitResult, groups: readonly CalibrationGroup[], width: number): Strip {
+  const values = groups.flatMap(({ predicted, observed }) => [predicted, observed]);
+  const axis = linearAxis(rangeOf(family === 'quantity' ? values : [0, ...values]));
+  const left = leftAxisWidth(axis);
+  const side = width - left - 2 * GAP;
+  const top = LINE + GAP;
+  const box = { left, right: left + side, top, bottom: top + side };
+  const x = scaleOf(axis, box.left, box.right);
+  const y = scaleOf(axis, box.bottom, box.top);
+  const subject = family === 'quantity' ? predicts : capital(predicts);
+  const title = family === 'classes' ? `${subject} = ${classes[groups[0]!.outcome]}` : subject;
+  const points = groups.map(({ predicted, observed }) => `${x(predicted)},${y(observed)}`);
+  const content = (
+    <>
+      <Label x={left} y={LINE / 2} text={title} room={side} isBold />
+      <LeftAxis axis={axis} box={box} name="observed" />
+      <BottomAxis axis={axis} box={box} name="predicted" />
+      <path d={`M${left} ${box.bottom}L${box.right} ${top}`} stroke={INK.soft} stroke-dasharray={DASHES} />
+      <polyline points={points.join(' ')} fill="none" stroke={INK.accent} />
+      {groups.map(({ rows, predicted, observed }, index) => (
+        <circle key={index} cx={x(predicted)} cy={y(observed)} r={4} fill={INK.accent}>
+          <title>{`${quantity(rows, 'rows')}: predicted ${numberText(predicted)}, observed ${numberText(observed)}`}</title>
+        </circle>
+      ))}
+    </>
+  );
+  return { width, height: box.bottom + AXIS_HEIGHT, content };
+}

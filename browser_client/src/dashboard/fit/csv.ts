@@ -1,0 +1,46 @@
+/** Write coefficients.csv. Mirrors agents/tools/analysis/fit_tables.py. */
+import type { Effect, FitResult } from '../../schemas/generated/results';
+
+export const INTERCEPT = '(intercept)';
+const TEXT_COLUMNS = ['outcome', 'column', 'level', 'reference', 'unit'];
+const NUMBER_COLUMNS = ['estimate', 'standard_error', 'ci_low', 'ci_high', 'p_value'];
+/** Larger exponents soon overflow, so their ratio counts as infinite. */
+const LARGEST_EXPONENT = 700;
+/** Python writes a float outside these sizes with an exponent. */
+const SMALLEST_PLAIN = 1e-4;
+const LARGEST_PLAIN = 1e16;
+const FORMULA_START = /^[=+\-@\t\r]/;
+const NUMBER = /^\s*[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i;
+
+export function coefficientsCsv(result: FitResult): string {
+  const ratio = result.ratio.replaceAll(' ', '_');
+  const ratioColumns = ratio === '' ? [] : [ratio, `${ratio}_low`, `${ratio}_high`];
+  const head = [...TEXT_COLUMNS, ...NUMBER_COLUMNS, ...ratioColumns].map(textCell);
+  const rows = result.effects.map((effect) => cellsOf(effect, ratio !== ''));
+  return [head, ...rows].map((cells) => `${cells.join(',')}\n`).join('');
+}
+
+function cellsOf(effect: Effect, hasRatio: boolean): string[] {
+  const { estimate, low, high } = effect;
+  const texts = [effect.outcome, effect.column || INTERCEPT, effect.level, effect.reference, effect.unit];
+  const numbers = [estimate, effect.standard_error, low, high, effect.p_value];
+  if (hasRatio) numbers.push(...[estimate, low, high].map(ratioOf));
+  return [...texts.map(textCell), ...numbers.map(numberCell)];
+}
+
+const ratioOf = (logarithm: number): number => (logarithm < LARGEST_EXPONENT ? Math.exp(logarithm) : Infinity);
+
+/** Put an apostrophe before a text that a spreadsheet would run as a formula. */
+function textCell(text: string): string {
+  const safe = FORMULA_START.test(text) && !NUMBER.test(text) ? `'${text}` : text;
+  return /[",\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
+}
+
+function numberCell(value: number | null): string {
+  if (value === null) return '';
+  if (value === Infinity) return 'inf';
+  const size = Math.abs(value);
+  const hasExponent = size > 0 && (size < SMALLEST_PLAIN || size >= LARGEST_PLAIN);
+  if (hasExponent) return value.toExponential().replace(/e-(\d)$/, 'e-0$1');
+  return Number.isInteger(value) ? value.toFixed(1) : String(value);
+}

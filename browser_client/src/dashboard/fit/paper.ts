@@ -1,0 +1,50 @@
+/** Collect what the report of a fit shows from the events of its run. */
+import type { Playback } from '../../runs/playback';
+import { problemOf, type RealUser } from '../../runs/real_users';
+import type { ModelEvaluated, UserEvaluated } from '../../schemas/generated/events';
+import type { Ref } from '../../schemas/generated/protocol';
+import type { FitResult } from '../../schemas/generated/results';
+
+export interface PaperSite {
+  readonly name: string;
+  /** Its answer to the final model. */
+  readonly evaluation: UserEvaluated | undefined;
+  /** Why it has no part in the fit, or no score. Empty for most sites. */
+  readonly remark: string;
+}
+
+export interface Paper {
+  readonly result: FitResult;
+  readonly isLinear: boolean;
+  readonly isMasked: boolean;
+  /** The sites that the reader may see. A simulation with prepared data has none. */
+  readonly sites: readonly PaperSite[];
+  /** The pooled scores of the final model, once they are known. */
+  readonly evaluation: ModelEvaluated | undefined;
+}
+
+/** Return the reference to the result of a fit that has converged, and else null. */
+export const resultRef = (playback: Playback): Ref | null =>
+  playback.latestData('fedbus.model.published')?.fit?.result ?? null;
+
+/** Return the sites of a run, or `only` the one whose report this is. It knows nothing about the others. */
+export const visibleSites = ({ view }: Playback, only: string | undefined): RealUser[] =>
+  [...view.real_users.values()].filter(({ user }) => user === (only ?? user));
+
+export function paperOf(playback: Playback, result: FitResult, only: string | undefined): Paper {
+  const { round } = playback.latestData('fedbus.model.published')!;
+  return {
+    result,
+    isLinear: playback.latestData('fedbus.run.started')?.config.fit === 'linear',
+    isMasked: playback.view.has.budget,
+    sites: visibleSites(playback, only).map((site) => siteAfter(round, site)),
+    evaluation: playback.latestData('fedbus.model.evaluated', round),
+  };
+}
+
+function siteAfter(round: number, { user, joined, evaluations }: RealUser): PaperSite {
+  const evaluation = evaluations.get(round);
+  const abstains = joined?.doubts.some((doubt) => doubt === 'few_rows' || doubt === 'few_cases');
+  const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation)];
+  return { name: user, evaluation, remark: remarks.filter(Boolean).join('; ') };
+}

@@ -1,0 +1,93 @@
+/** The result of a fit, as the tables and figures of a paper. */
+import type { ComponentChildren, JSX } from 'preact';
+import { useMemo } from 'preact/hooks';
+import type { RunView } from '../../runs/run_view';
+import { parseJson } from '../../schemas/checks';
+import { FitResult } from '../../schemas/generated/results';
+import { useLoaded } from '../context';
+import { quantity } from '../format';
+import type { OpenRun } from '../model';
+import { Banner, Card, ExternalText } from '../parts/elements';
+import { Calibration } from './calibration';
+import { Coefficients } from './coefficients';
+import { EffectCurves } from './curves';
+import { Description } from './description';
+import { Forest } from './forest';
+import { type Paper, paperOf, resultRef } from './paper';
+import { Scores } from './scores';
+
+interface ReportProps {
+  readonly run: OpenRun;
+  /** The only site that gets a row and a column. Without it, all do. */
+  readonly site?: string;
+  readonly warnings: ComponentChildren;
+}
+
+/** Show the report once the fit has converged, and until then only the warnings. */
+export function FitReport({ run, site, warnings }: ReportProps): JSX.Element {
+  const { playback } = run;
+  const ref = resultRef(playback);
+  const loaded = useLoaded(ref?.sha256 ?? null, async () => {
+    const bytes = await run.object(ref!);
+    return bytes && parseJson(bytes, FitResult, 'the result of the fit');
+  });
+  const result = loaded.value;
+  // Keep thousands of cells out of the dashboard's drawings, of which there are several in a second.
+  const sections = useMemo(
+    () => result && <Sections paper={paperOf(playback, result, site)} view={playback.view} />,
+    [result, playback, playback.view.sequence],
+  );
+  if (ref === null) return <>{warnings}</>;
+  if (result !== null) {
+    return (
+      <article class="paper">
+        <Summary result={result} view={playback.view} />
+        {warnings}
+        {sections}
+      </article>
+    );
+  }
+  if (loaded.isLoading) return <p class="lead">Loading the result …</p>;
+  return <Banner>The result of the fit cannot be shown: {loaded.problem || 'the recording does not have it'}.</Banner>;
+}
+
+function Sections({ paper, view }: { paper: Paper; view: RunView }): JSX.Element {
+  const { result } = paper;
+  return (
+    <>
+      <Description paper={paper} />
+      <Coefficients result={result} />
+      <Forest result={result} />
+      <EffectCurves result={result} />
+      <div class={result.classes.length > 2 ? undefined : 'columns'}>
+        <Calibration result={result} groups={paper.evaluation?.calibration ?? []} />
+        <Scores paper={paper} view={view} />
+      </div>
+    </>
+  );
+}
+
+function Summary({ result, view }: { result: FitResult; view: RunView }): JSX.Element {
+  const owners = `${view.simulated === null ? '' : 'simulated '}${view.real_users.size > 0 ? 'sites' : 'users'}`;
+  const button = (
+    <button type="button" class="mini" onClick={() => print()}>
+      Print
+    </button>
+  );
+  return (
+    <Card title={result.title} id="fit" aside={button}>
+      <p class="lead">
+        From the {view.has.budget && 'masked '}sums of {quantity(result.description.rows, 'rows')}, in the run “
+        {view.run}” with {quantity(view.users, owners)}.
+      </p>
+      <p>
+        <ExternalText>{result.method}</ExternalText>
+      </p>
+      {result.notes.map((note) => (
+        <p key={note} class="banner" data-kind="note">
+          <b>Note:</b> <ExternalText>{note}</ExternalText>
+        </p>
+      ))}
+    </Card>
+  );
+}

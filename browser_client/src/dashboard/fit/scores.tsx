@@ -1,0 +1,67 @@
+/** The score of a fit at each site, beside that of the model which the site fits alone. */
+import type { JSX } from 'preact';
+import { valueIn } from '../../runs/criterion';
+import type { RunView } from '../../runs/run_view';
+import type { Score } from '../../schemas/generated/events';
+import { capital, counted, NONE } from '../format';
+import { fitCriterion, metricBy } from '../metric';
+import { Card, ExternalText } from '../parts/elements';
+import { Table } from '../parts/tables';
+import type { Paper, PaperSite } from './paper';
+import { Row } from './table_rows';
+
+export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.Element {
+  const { sites, evaluation: pooled } = paper;
+  const criterion = fitCriterion(view.has);
+  const metric = metricBy(criterion, view.kind);
+  const name = paper.result.classes.length === 2 ? 'AUC' : capital(metric.name);
+  const valueOf = (score: Score | null | undefined): number | null => valueIn(score, criterion, criterion);
+  const cellsOf = ({ evaluation }: PaperSite): string[] => {
+    const together = valueOf(evaluation?.score);
+    const alone = valueOf(evaluation?.alone);
+    // Give no difference for an R² of 0, which stands for any negative one.
+    const difference = together && alone ? metric.change(together - alone) : NONE;
+    const rows = evaluation?.examples ? counted(evaluation.examples) : NONE;
+    return [rows, metric.text(together), metric.text(alone), difference];
+  };
+  const pooledCells = [pooled ? counted(pooled.images) : NONE, metric.text(valueOf(pooled?.updated))];
+  const isPartial = pooled !== undefined && pooled.users.length < view.users;
+  return (
+    <Card title="Table 3. Scores" id="scores">
+      <p class="lead">
+        {name} on held-out rows. {sites.length > 0 && explanation(paper)}
+        {pooled === undefined && ` The model has no pooled score${view.finished_at === null ? ' yet' : ''}.`}
+      </p>
+      {sites.length === 0 ? (
+        <Table label="Scores" head={['Model', 'Held-out rows', name]}>
+          <Row name="All users together" cells={pooledCells} />
+        </Table>
+      ) : (
+        <Table label="Scores" head={['Site', 'Rows', 'Together', 'Alone', 'Gain']}>
+          {sites.map((site) => (
+            <Row key={site.name} name={site.name} cells={cellsOf(site)} />
+          ))}
+          <Row
+            name={isPartial ? `${pooled.users.length} of ${view.users} sites` : 'All sites'}
+            kind="total"
+            cells={[...pooledCells, '', '']}
+          />
+        </Table>
+      )}
+      {sites
+        .filter(({ remark }) => remark !== '')
+        .map((site) => (
+          <p key={site.name} class="lead">
+            <b>{site.name}:</b> <ExternalText>{site.remark}</ExternalText>.
+          </p>
+        ))}
+    </Card>
+  );
+}
+
+function explanation({ isLinear }: Paper): string {
+  const together = isLinear
+    ? 'The estimates use all complete rows, so for “together” a site scores the model refitted without its own held-out rows.'
+    : '“Together” is the model above, which has not seen these rows.';
+  return `${together} “Alone” is the same kind of model from the site's training rows only.`;
+}

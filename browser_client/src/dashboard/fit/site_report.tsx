@@ -1,0 +1,26 @@
+/** The report that a site writes for itself. It has no other views, because a site sees only a part of the events. */
+import type { JSX } from 'preact';
+import { doubtsOfUsers } from '../../runs/site_answers';
+import { RunName, runStartOf } from '../context';
+import type { OpenRun } from '../model';
+import { Warning } from '../parts/elements';
+import { visibleSites } from './paper';
+import { FitReport } from './report';
+
+export function SiteReport({ run, site }: { run: OpenRun; site: string }): JSX.Element {
+  const { playback } = run;
+  const findings = runStartOf(run)?.findings ?? [];
+  const doubts = doubtsOfUsers(visibleSites(playback, site));
+  const warnings = [...findings, ...doubts].map((text) => <Warning key={text} text={text} />);
+  return (
+    <RunName.Provider value={playback.run}>
+      <main class="fit-page">
+        <div class="heading">
+          <h1>{playback.run}</h1>
+          <p class="lead">The report of the site “{site}”, with the pooled result and its own figures.</p>
+        </div>
+        <FitReport run={run} site={site} warnings={warnings} />
+      </main>
+    </RunName.Provider>
+  );
+}

@@ -1,0 +1,41 @@
+/** A run that solves its model from sums: its progress until it has converged, and then its report. */
+import type { JSX } from 'preact';
+import { currentRound } from '../../runs/run_view';
+import { useDetails } from '../context';
+import { resultRef } from '../fit/paper';
+import { FitReport } from '../fit/report';
+import type { OpenRun } from '../model';
+import { Doubts } from '../parts/doubts';
+import { Downloads } from '../parts/downloads';
+import { Privacy } from '../parts/privacy';
+import { Sites } from '../parts/sites';
+import { CurrentRound, Ended, LatestEvents, Rounds, RunHeading } from './run';
+
+export function FitPage({ run }: { run: OpenRun }): JSX.Element {
+  const { playback } = run;
+  const { view } = playback;
+  const { value: details } = useDetails(run);
+  const hasResult = resultRef(playback) !== null;
+  const isCompleted = view.status === 'completed';
+  return (
+    <div class="fit-page">
+      <RunHeading run={run} />
+      {!isCompleted && <Ended view={view} />}
+      <FitReport run={run} warnings={<Doubts run={run} details={details} />} />
+      {hasResult && <Downloads run={run} />}
+      {!hasResult && view.finished_at === null && (
+        <>
+          <p class="banner" id="converging">
+            The run solves its {playback.latestData('fedbus.run.started')?.config.fit} model from sums. The report
+            appears here when it has converged, usually within ten rounds.
+          </p>
+          <CurrentRound run={run} round={currentRound(view)} />
+        </>
+      )}
+      {view.real_users.size > 0 && !isCompleted && <Sites run={run} />}
+      <Privacy view={view} />
+      <Rounds view={view} />
+      <LatestEvents run={run} />
+    </div>
+  );
+}
