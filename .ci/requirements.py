@@ -37,7 +37,7 @@ def wrong_builds() -> list[str]:
     installed = {
         package.name.replace("_", "-")
         for package in distributions()
-        if "onnxruntime/__init__.py," in (package.read_text("RECORD") or "")
+        if any(line.startswith("onnxruntime/__init__.py,") for line in (package.read_text("RECORD") or "").splitlines())
     }
     return [] if installed == right else sorted(installed)
 

@@ -1,4 +1,4 @@
-"""Compare the suggested model for tables, trained at sites with the defaults, with models that see all rows.
+"""Compare the additive and the suggested model, at sites with the defaults, with models that see all rows.
 
 Usage: ``python -m benchmarks.tables FOLDER [TABLE ...]``. The folder has a subfolder for each table, with a CSV file
 for each site. ``LABELS`` names the tables; pass another one as ``TABLE=LABEL``. It needs scikit-learn.
@@ -16,18 +16,23 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import mean
+from statistics import mean, median
 from typing import Any
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
+from scipy.special import softmax
 
 import fedbus
 from benchmarks.common import write
+from benchmarks.fits.studies import Fitted
 from fedbus.agents.core.schemas.events import ModelPublished
+from fedbus.agents.tools.analysis.fit_graph import graph_of
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.artifacts.engines.sessions import InferenceSession
+from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import suggest_model
 from fedbus.artifacts.suggested_build import build_suggested
 from fedbus.data.dataset import DatasetManifest
@@ -77,6 +82,11 @@ class Rows:
             np.concatenate([part.with_gaps for part in parts]),
             np.concatenate([part.labels for part in parts]),
         )
+
+    def in_own_units(self, dataset: DatasetManifest) -> Array:
+        """Return the rows without their scaling, and with NaN."""
+        assert dataset.scaling is not None
+        return np.asarray(self.with_gaps * dataset.scaling.deviation + dataset.scaling.mean, np.float32)
 
 
 def sklearn(module: str) -> Any:
@@ -145,6 +155,15 @@ def federated(schema: Path, files: Mapping[str, Path], held_out: Rows, rounds: i
     return score(outputs[:, 0].numpy() * model.quantity.deviation + model.quantity.mean, held_out.labels)
 
 
+def additive(schema: Path, files: Mapping[str, Path], held_out: Rows) -> tuple[float, int]:
+    """Rehearse a fit. Return the score of its exported model, and its number of rounds."""
+    dataset, _ = read_schema(schema)
+    fitted = Fitted.of(fedbus.simulate(sites=files, like=schema, model="additive", skip_alone=True))
+    session = InferenceSession(graph_of(fitted.model).SerializeToString())
+    outputs = session.run(None, {INPUTS: held_out.in_own_units(dataset)})[0].astype(np.float64)
+    return score(outputs if dataset.quantity else softmax(outputs, axis=1), held_out.labels), fitted.rounds
+
+
 def boosting(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:
     """Return the score of gradient boosting, which handles gaps itself."""
     ensemble = sklearn("ensemble")
@@ -184,18 +203,24 @@ def compare(folder: Path, label: str, rounds: int) -> dict[str, float]:
         held_out = Rows.joined([part for parts in sites for part in parts[1:]])
         can_learn = [rows for rows in trainings if len(np.unique(rows.labels)) > 1]
         baselines: list[Callable[[Rows, Rows, DatasetManifest], float]] = [linear, boosting]
+        alone = [max(fit(rows, held_out, dataset) for fit in baselines) for rows in can_learn]
+        from_sums, round_trips = additive(schema, files, held_out)
         return {
+            "additive": from_sums,
+            "its rounds": round_trips,
             "suggested": federated(schema, files, held_out, rounds, is_plain=False),
             "plain perceptron": federated(schema, files, held_out, rounds, is_plain=True),
             "pooled linear": linear(pooled, held_out, dataset),
             "pooled boosting": boosting(pooled, held_out, dataset),
-            "best site alone": max(fit(rows, held_out, dataset) for rows in can_learn for fit in baselines),
+            "median site alone": median(alone),
+            "best site alone": max(alone),
         }
 
 
 def print_row(name: str, scores: Mapping[str, float]) -> None:
     """Print a row of a Markdown table."""
-    print("|", " | ".join([name, *(f"{value:.3f}" for value in scores.values())]), "|", flush=True)
+    cells = [f"{value:.3f}" if isinstance(value, float) else str(value) for value in scores.values()]
+    print("|", " | ".join([name, *cells]), "|", flush=True)
 
 
 def main() -> None:

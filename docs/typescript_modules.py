@@ -33,7 +33,7 @@ from fedbus.agents.core.rounds.fit_settings import OF_AVERAGING
 from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
-from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_FIT_ROUNDS, FitResult
+from fedbus.agents.core.schemas.fits import CONCORDANCE, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, SiteState
@@ -199,7 +199,6 @@ MODULES = {
             "USEFUL_AUC": ("From this mean AUC on, probabilities tell classes apart.", USEFUL_AUC),
             "GUESSED_AUC": ("Up to this mean AUC, probabilities are hardly better than a guess.", GUESSED_AUC),
             "CONCORDANCE": ("Name of the score of a survival model.", CONCORDANCE),
-            "MAX_FIT_ROUNDS": ("The setting `rounds` of a fit, which only limits it.", MAX_FIT_ROUNDS),
             "MISSING": ("The level that stands for a gap in the result of a fit.", MISSING),
             "OF_AVERAGING": ("The settings and groups of settings that a fit does not have.", OF_AVERAGING),
             "UNEVEN_RATIO": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN_RATIO),

@@ -80,7 +80,7 @@ def _combinations(classes: list[str]) -> list[str]:
 def _censoring(survey: Survey) -> Finding | None:
     """Find a time until an event beside a column that tells whether the event was seen. Either may be the label."""
     label, origin = survey.label, survey.origin
-    if origin is None or not origin.label:
+    if origin is None or not origin.label or (survey.schema and survey.schema.event):
         return None
     if _DURATION.fullmatch(words_of(label)) and len(survey.classes) > 5 and origin.contents[label].kind == "number":
         times = origin.contents[label].numbers[origin.rows].ravel()
@@ -90,7 +90,8 @@ def _censoring(survey: Survey) -> Finding | None:
             is_cut = ended.mean() > 0.1 and any(np.mean((flags == it) == ended) > 0.97 for it in column.tally[0])
             if is_cut or _EVENT.fullmatch(words_of(column.name)):
                 evidence = f"{label} seems to be a survival time, of which {column.name} tells whether it is censored"
-                return finding("survival", evidence, f"fedbus does not learn censored times: see {OTHER_DATA}")
+                advice = f"a regression does not learn censored times; for Cox's model and other ways, see {OTHER_DATA}"
+                return finding("survival", evidence, advice)
     elif _EVENT.fullmatch(words_of(label)) and len(survey.classes) <= 3:
         for column in survey.inputs:
             if _DURATION.fullmatch(words_of(column.name)) and column.distinct > 5 and not column.is_date:

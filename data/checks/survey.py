@@ -231,11 +231,11 @@ class Survey:
 
     @cached_property
     def columns(self) -> list[Column]:
-        """The columns of the source, except the label, the users, and the texts or images."""
+        """The columns of the source, except the label and its event, the users, and the texts or images."""
         if (origin := self.origin) is None:
             return []
         table = origin.contents.table
-        taken = (origin.label, origin.subject, self.options.user or table.user)
+        taken = (origin.label, origin.subject, self.options.user or table.user, self.schema and self.schema.event)
         reasons = {name: "no input" for name in table.columns if name not in taken}
         if self.schema:
             reasons |= {column.name: column.reason for column in self.schema.left_out if column.name in reasons}

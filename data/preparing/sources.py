@@ -95,6 +95,11 @@ def read_earlier(path: Path) -> EarlierDataset:
             ) from error
         except ValueError as error:
             raise PreparationError(f"{path} is not the schema of a table: {error}") from error
+        if schema.event:
+            raise PreparationError(
+                f"{path} has survival times, and a prepared dataset has no events",
+                hint="give the table itself to fedbus site join, or to fedbus.simulate(sites=…)",
+            )
         manifest = path.with_name(MANIFEST_NAME)
         return EarlierDataset(read_manifest(manifest) if manifest.is_file() else None, schema.table, schema.scaling)
     folder = path / USERS if (path / USERS / MANIFEST_NAME).is_file() else path

@@ -93,6 +93,7 @@ class RunLine:
     """The first names of the ``class_count`` classes. Every token that lists the run can read them in its manifest."""
     class_count: int = 0
     is_at_sites: bool = False
+    is_fit: bool = False
     """Whether only invited sites train the run. Other clients ignore it."""
     has_visitors: bool = False
     """Whether only visitors train the run, each on own examples."""
@@ -133,6 +134,7 @@ def _listed(
         artifacts=opened.artifacts if opened else None,
         classes=classes[0],
         class_count=classes[1],
+        is_fit=run.has.fit,
         is_at_sites=not (run.has.labels or has_visitors),
         has_visitors=has_visitors,
     )

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import numpy as np
+
 from fedbus.agents.core.fits.basis import MAX_KNOTS, Curve, Levels, Term
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.knots import grid_of, knots_of
-from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.model import Origin, TableModel
 from fedbus.agents.core.fits.newton import Step, newton_step
 from fedbus.agents.core.fits.smoothing import Penalties
 from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.core.schemas.fits import MAX_STEPS
 from fedbus.data.wording import quoted
 
 _USUAL_COEFFICIENTS = 600
@@ -24,6 +27,8 @@ _SMOOTHING_STEPS = 5
 """The first steps also choose the smoothing. The later ones keep it, so that they have a fixed goal."""
 _SMOOTHING_UPDATES = 20
 """Updates of the smoothing in all these steps together. They need no round, but each inverts the Hessian."""
+_LAST_STEP = MAX_STEPS - 1
+"""The step after which the fit ends anyway. One more is left in case that this one overshoots."""
 _SMALL_GAIN = 0.05
 """A smaller fall of the deviance is far within chance, and the step after it would gain about its square."""
 
@@ -84,6 +89,16 @@ class AdditiveFit(TableFit):
 
     def _penalty(self, model: TableModel) -> Floats:
         return Penalties(model).matrix(model.smoothing)
+
+    def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
+        """Go back all the way if the next step is the last one, because all sites have answered that model."""
+        if model.refusals or model.steps + 1 >= _LAST_STEP:
+            return model.with_vector(np.array(origin.coefficients))
+        return model.halfway_to(origin)
+
+    def _settles(self, model: TableModel) -> bool:
+        """Accept an early end. Classes that are easy to tell apart cause it, and the model predicts them well."""
+        return model.refusals > 0 or model.steps >= _LAST_STEP
 
     def _has_converged(self, model: TableModel, step: Step) -> bool:
         return step.gain < _SMALL_GAIN

@@ -27,14 +27,15 @@ class Totals(NamedTuple):
     """Counts of owners and of rows.
 
     Attributes:
-        refusing: owners whose rules forbid a step.
+        refusing: owners whose rules forbid this step. The round's other sums are useless then.
         abstaining: owners whose rules allow no sums, because they have too few rows.
+        coarsening: owners whose rules may have skipped a knot in this step.
         incomplete: rows that are left out because of a gap.
     """
 
     refusing: int = 0
     abstaining: int = 0
-    owners: int = 0
+    coarsening: int = 0
     rows: int = 0
     incomplete: int = 0
 

@@ -49,7 +49,10 @@ def check_rows(description: Description) -> None:
     if event and not description.tallies[-1].total:
         raise FitFailedError(f"no row has an event; write 1 or yes in {quoted(event.name)} where it has happened")
     if len(label.present_levels) < 2 and not label.deviation:
-        raise FitFailedError(f"the label {quoted(label.variable.name)} is the same in all rows; choose another one")
+        same = f"the label {quoted(label.variable.name)} is the same in all rows"
+        if label.merging:
+            raise FitFailedError(f"{same}, because no site has --min-count rows of another class; ask for a lower one")
+        raise FitFailedError(f"{same}; choose another one")
 
 
 def too_few_rows(description: Description, problem: str) -> FitFailedError:
@@ -107,21 +110,33 @@ def diverging(model: TableModel, column: str) -> FitFailedError:
     )
 
 
-def refused(model: TableModel) -> FitFailedError:
-    """Return the error for a step that the rules of sites forbid."""
+def refused(model: TableModel, sites: int) -> FitFailedError:
+    """Return the error for a step that the rules of so many sites forbid."""
+    rule = f"the fit does not converge within the rules of {count_of(sites, 'site')}: a step would rest on too few rows"
+    small = "Leave a small site out, or ask it for a lower --min-count"
+    if model.origin is None:
+        return FitFailedError(f"{rule}. {small}")
+    column = strongest_column(model, model.vector)
     return FitFailedError(
-        f"the fit does not converge within the sites' rules: the coefficient of {model.suspect} is so large that a "
-        f"step would rest on fewer than --min-count rows of a site. {_on_separation(model)}"
+        f"{rule}. The strongest column is {column}. {_on_separation(model)}. Otherwise, {small.lower()}"
+    )
+
+
+def early_end(model: TableModel) -> str:
+    """Return the note for a model that has not reached its optimum."""
+    cause = f"The fit has stopped after {model.steps} steps, short of its optimum."
+    if model.refusals:
+        cause = "The sites' rules have changed the result: the fit has stopped before a step that rests on a few rows."
+    return (
+        f"{cause} The model predicts most rows with near certainty, above all from "
+        f"{strongest_column(model, model.vector)}. Its effects are too small, and their intervals are rough."
     )
 
 
 def _on_separation(model: TableModel) -> str:
     has_alternative = not (model.study.event or model.smoothing)
     alternative = ", or use --model additive" if has_alternative else ""
-    return (
-        "That column seems to predict some rows perfectly (separation). Leave it out, or merge its rare "
-        f"categories{alternative}"
-    )
+    return f"It may predict some rows perfectly (separation). Leave it out, or merge its rare categories{alternative}"
 
 
 def restless() -> FitFailedError:

@@ -9,7 +9,7 @@ from fedbus.agents.core.fits.basis import Levels, Slope, Term
 from fedbus.agents.core.fits.description import Description, Tally
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import FitFailedError, Floats
-from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.model import Origin, TableModel
 from fedbus.agents.core.fits.newton import Step
 from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.table_fit import TableFit
@@ -66,6 +66,9 @@ class LinearFit(TableFit):
     def _allowance(self, step: Step) -> Floats:
         """Return the roots of the variance inflation factors. Similar columns need long moves that cancel out."""
         return np.sqrt(step.hessian.diagonal() * step.covariance.diagonal())
+
+    def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
+        return model.halfway_to(origin)
 
     def _has_converged(self, model: TableModel, step: Step) -> bool:
         return step.gain < _SMALL_GAIN and bool(np.abs(step.change).max() < _SMALL_MOVE)

@@ -40,8 +40,8 @@ class TableModel(Frozen):
         absent: the sites that were not in the round.
         coefficients: those of the basis for each output, one output after the other.
         smoothing: the weight of each penalty.
-        refusing: the number of sites that have refused a step, and have left the fit.
-        suspect: the column whose coefficient was largest then.
+        refusals: the steps of this attempt that a site has refused.
+        has_converged: whether the model is the result.
     """
 
     version: Literal[1] = 1
@@ -55,8 +55,7 @@ class TableModel(Frozen):
     coefficients: tuple[float, ...] = Field(default=(), max_length=MAX_COEFFICIENTS)
     smoothing: dict[str, float] = Field(default_factory=dict)
     origin: Origin | None = None
-    refusing: int = 0
-    suspect: str = ""
+    refusals: int = 0
     has_converged: bool = False
 
     @model_validator(mode="after")
@@ -81,6 +80,10 @@ class TableModel(Frozen):
     def with_vector(self, coefficients: Floats) -> TableModel:
         """Return the model with other coefficients."""
         return self.model_copy(update={"coefficients": tuple(coefficients.tolist())})
+
+    def halfway_to(self, origin: Origin) -> TableModel:
+        """Return the model after half of its last step."""
+        return self.with_vector((self.vector + np.array(origin.coefficients)) / 2)
 
     def predictors(self, rows: Rows) -> Floats:
         """Return the linear predictors [outputs, n]. That of a quantity is standardised."""

@@ -36,10 +36,10 @@ def _rules_in_words(model: TableModel, description: Description) -> Iterator[str
             f"{changed} {count_of(totals.abstaining, 'site')} sent no sums, for lack of rows, of events or of rows in "
             "a class. Fewer columns or a lower --min-count can let such a site in."
         )
-    if totals.refusing:
+    if totals.coarsening:
         yield (
-            f"{changed} {count_of(totals.refusing, 'site')} refused a step that would have rested on a few rows, and "
-            f"left the fit. The strongest column was {model.suspect}."
+            f"The sites' rules may have changed the curves: {count_of(totals.coarsening, 'site')} passed over knots "
+            "with too few rows, which then count for the neighbouring knots."
         )
     if sites := round(description.label.merging):
         yield f"{changed} {count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows."

@@ -43,7 +43,7 @@ class Owner:
     @cached_property
     def description(self) -> Description:
         """The counts and sums of the rows."""
-        return self._describe(self.rows, Totals(owners=1))
+        return self._describe(self.rows, Totals())
 
     def _describe(self, rows: Rows, totals: Totals) -> Description:
         tallies = tuple(self._tally(rows, index) for index in range(len(rows.columns)))

@@ -22,10 +22,13 @@ from fedbus.agents.core.fits.newton import Step, newton_step
 from fedbus.agents.core.fits.notes import notes_on, predicted_in_words
 from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.study import Rows, Study
+from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitName, FitResult
 
 _WORSE = 1 + 1e-6
 """A step has overshot if it multiplies the penalised deviance by more. Less can be rounding."""
+_MOST_REFUSALS = 2
+"""A site may refuse a step that has overshot. If it refuses more, it would refuse the optimum too."""
 
 
 class TableFit(Fit[Owner]):
@@ -61,6 +64,14 @@ class TableFit(Fit[Owner]):
     def _has_converged(self, model: TableModel, step: Step) -> bool:
         """Return whether the model after this step is the result."""
 
+    @abstractmethod
+    def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
+        """Return the model to try after one that has overshot, or that a site has refused."""
+
+    def _settles(self, model: TableModel) -> bool:
+        """Return whether the model after this step is good enough, although the fit has not converged."""
+        return False
+
     def _smoothed(self, model: TableModel, sums: Derivatives, rows: int) -> TableModel:
         """Return the model with the weights of its penalties for the next step."""
         return model
@@ -85,6 +96,7 @@ class TableFit(Fit[Owner]):
         is_usable = self.are_usable(rows)
         return Owner(rows[is_usable], rows[~is_usable], has_grids=self.has_curves)
 
+    @one_thread()
     def sums(self, examples: Owner, model: bytes) -> Floats:
         """Return what an owner answers to a model."""
         return examples.answer(read_model(model))
@@ -96,18 +108,12 @@ class TableFit(Fit[Owner]):
         failures.check_size(study, self.fewest_coefficients(study))
         return self._solved(TableModel(fit=self.name, study=study))
 
+    @one_thread()
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
         """Return the next model. A step needs the same rows as the one before, or else the fit begins again."""
         parent = read_model(model).model_copy(update={"absent": tuple(absent)})
         description = Description.unpacked(total, parent.study, has_grids=self.has_curves)
-        has_same_rows = description.digest == parent.rows_digest
-        if description.totals.refusing > parent.refusing:
-            parent = parent.model_copy(update={"suspect": failures.strongest_column(parent, parent.vector)})
-            # A site with masks keeps its rows in the description, and spoils the sums of the step.
-            if has_same_rows or description.totals.refusing >= description.totals.owners:
-                raise failures.refused(parent)
-        parent = parent.model_copy(update={"refusing": description.totals.refusing})
-        if not has_same_rows:
+        if description.digest != parent.rows_digest:
             return self._solved(self._begun(parent, description))
         size = len(parent.coefficients)
         sums = Derivatives.unpacked(total[-packed_length(size) :], size)
@@ -126,7 +132,7 @@ class TableFit(Fit[Owner]):
         """Return the first model for these rows, which predicts the same for all of them."""
         study = parent.study
         if parent.attempt == MAX_ATTEMPTS:
-            raise failures.refused(parent) if parent.suspect else failures.restless()
+            raise failures.restless()
         failures.check_rows(description)
         basis = Basis(has_intercept=family_of(study).has_intercept, terms=tuple(self._terms(description)))
         if not basis.terms:
@@ -135,26 +141,42 @@ class TableFit(Fit[Owner]):
         failures.check_size(study, coefficients.size)
         if study.label.levels:
             coefficients[:, 0] = _log_odds(description.label.counts)
-        fresh = {"attempt": parent.attempt + 1, "steps": 0, "smoothing": {}, "origin": None}
-        model = parent.model_copy(update={**fresh, "rows_digest": description.digest, "basis": basis})
-        return model.with_vector(coefficients.ravel())
+        return TableModel(
+            fit=self.name,
+            study=study,
+            attempt=parent.attempt + 1,
+            rows_digest=description.digest,
+            absent=parent.absent,
+            basis=basis,
+            coefficients=tuple(coefficients.ravel().tolist()),
+        )
 
     def _stepped(self, parent: TableModel, description: Description, sums: Derivatives) -> Solved:
         model = parent.model_copy(update={"steps": parent.steps + 1})
+        if description.totals.refusing:
+            model = model.model_copy(update={"refusals": model.refusals + 1})
+            if model.origin is None or model.refusals > _MOST_REFUSALS or model.steps >= MAX_STEPS:
+                raise failures.refused(model, description.totals.refusing)
+            return self._solved(self._stepped_back(model, model.origin))
         if model.origin and self._has_overshot(model, model.origin, sums):
-            change = (np.array(model.origin.coefficients) - model.vector) / 2
-        else:
-            model = self._smoothed(model, sums, description.totals.rows)
-            step = newton_step(sums, model.vector, self._penalty(model))
-            shared = sums.packed().tolist() if self.is_for_estimates else []
-            origin = Origin(coefficients=model.coefficients, deviance=sums.deviance, derivatives=tuple(shared))
-            model = model.model_copy(update={"origin": origin})
-            if family_of(model.study).is_least_squares or self._has_converged(model, step):
-                return self._finished(model.with_vector(model.vector + step.change), description, step)
-            change = step.damped(self._allowance(step))
+            return self._continued(model, self._stepped_back(model, model.origin))
+
+        model = self._smoothed(model, sums, description.totals.rows)
+        step = newton_step(sums, model.vector, self._penalty(model))
+        shared = sums.packed().tolist() if self.is_for_estimates else []
+        origin = Origin(coefficients=model.coefficients, deviance=sums.deviance, derivatives=tuple(shared))
+        model = model.model_copy(update={"origin": origin})
+        if family_of(model.study).is_least_squares or self._has_converged(model, step):
+            return self._finished(model.with_vector(model.vector + step.change), description, step)
+        moved = model.with_vector(model.vector + step.damped(self._allowance(step)))
+        if self._settles(model):
+            return self._finished(moved, description, step, failures.early_end(model))
+        return self._continued(model, moved)
+
+    def _continued(self, model: TableModel, moved: TableModel) -> Solved:
         if model.steps >= MAX_STEPS:
-            raise failures.diverging(model, failures.strongest_column(model, change))
-        return self._solved(model.with_vector(model.vector + change))
+            raise failures.diverging(model, failures.strongest_column(model, moved.vector - model.vector))
+        return self._solved(moved)
 
     def _has_overshot(self, model: TableModel, origin: Origin, sums: Derivatives) -> bool:
         penalty = self._penalty(model)
@@ -162,7 +184,7 @@ class TableFit(Fit[Owner]):
         after = sums.deviance + quadratic(penalty, model.vector)
         return after > _WORSE * before
 
-    def _finished(self, model: TableModel, description: Description, step: Step) -> Solved:
+    def _finished(self, model: TableModel, description: Description, step: Step, *notes: str) -> Solved:
         study = model.study
         result = FitResult(
             title=f"{self.title(study)} of {study.label.name}",
@@ -173,7 +195,7 @@ class TableFit(Fit[Owner]):
             predicts=predicted_in_words(study),
             description=description.for_report(),
             effects=tuple(effects_of(model, description, step)),
-            notes=tuple(notes_on(model, description)),
+            notes=(*notes, *notes_on(model, description)),
         )
         return Solved(model.model_copy(update={"has_converged": True}).to_bytes(), result=result)
 

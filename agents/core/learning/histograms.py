@@ -36,14 +36,15 @@ def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) 
     indices = _EDGES.searchsorted(odds)
     most = max(FEW_EXAMPLES, len(odds) // ENOUGH_PARTS)
     bins, parts = list[Bin](), list[BinPart]()
-    for index in np.unique(indices).tolist():
-        is_inside = indices == index
-        bins.append((label, index, *_counts(is_own[is_inside])))
+    by_bin = np.argsort(indices.astype(np.uint16), kind="stable")
+    filled, firsts = np.unique(indices[by_bin], return_index=True)
+    for index, inside in zip(filled.tolist(), np.split(by_bin, firsts)[1:], strict=True):
+        bins.append((label, index, *_counts(is_own[inside])))
         # The first and the last bin are endless, so they have no halves.
-        if np.count_nonzero(is_inside) > most and 0 < index < BINS - 1:
+        if len(inside) > most and 0 < index < BINS - 1:
             low, high = _EDGES[index - 1 : index + 1]
-            positions = (odds[is_inside] - low) / (high - low)
-            parts += [(label, index, *part) for part in _parts(positions, is_own[is_inside], most)]
+            positions = (odds[inside] - low) / (high - low)
+            parts += [(label, index, *part) for part in _parts(positions, is_own[inside], most)]
     return bins, parts
 
 

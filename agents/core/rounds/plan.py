@@ -316,7 +316,7 @@ class RunState:
             reasons = "; ".join(f"{user}: {reason}" for user, reason in self._real.items())
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
         if self._fit and self._fit.result:
-            return self._finish(last, f"the fit has converged in {number_of(last, 'rounds')}")
+            return self._finish(last, f"the fit has its result after {number_of(last, 'rounds')}")
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
         if is_unplanned and (last or progress is not None):

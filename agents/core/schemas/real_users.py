@@ -58,6 +58,7 @@ Problem = Literal[
     "few_rows",
     "few_cases",
     "many_steps",
+    "refused_step",
 ]
 PROBLEMS: dict[Problem, str] = {
     "missing_column": "it lacks or withholds a column",
@@ -85,6 +86,7 @@ PROBLEMS: dict[Problem, str] = {
     "few_rows": "it has too few usable rows for so many coefficients",
     "few_cases": "it has fewer events, or rows of a class, than its --min-count",
     "many_steps": "it has answered as many steps as its rules allow",
+    "refused_step": "its rules have refused a step that would rest on too few of its rows",
 }
 """Why a real user does not train, or sends no scores. Each sentence follows the user's name and a colon."""
 Doubt = Literal[

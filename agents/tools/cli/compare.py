@@ -22,7 +22,7 @@ from fedbus.agents.tools.experiments.planned_run import Speed
 from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
 from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.shown import further_measures
-from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS
+from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS, are_only_fits
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import (
     OPTIONS,
@@ -30,8 +30,8 @@ from fedbus.agents.tools.starting.request import (
 )
 
 METHOD = (
-    'a strategy (fedavgm), central, changes ("proximal=0.1 epochs=2"), a run file, FILE.toml:ENTRY of a sweep, '
-    "or its folder"
+    'a strategy (fedavgm), central, linear, additive, changes ("proximal=0.1 epochs=2"), a run file, '
+    "FILE.toml:ENTRY of a sweep, or its folder"
 )
 
 
@@ -72,7 +72,8 @@ def compare(
     comparison with the seeds that have finished.
     """
     wanted = measures_of(metric)
-    shared = RunPreparer(TerminalListener()).fit_shared(RunRequest(given_settings(options), OPTIONS))
+    request = RunRequest(given_settings(options), OPTIONS)
+    shared = RunPreparer(TerminalListener()).fit_shared(request, needs_artifacts=not are_only_fits((first, second)))
     given = {**shared, **Speed(together, engine, device).given()}
     planned = plan_comparison(
         (first, second),

@@ -13,6 +13,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, get_origin
 
+from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting import parse_setting
 from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat, nested
@@ -32,8 +33,8 @@ RUNS = "runs"
 EXPERIMENTS = Path("runs")
 """Default folder for the results of commands."""
 FORMS = (
-    'name a strategy (fedavgm), central, changes ("proximal=0.1 epochs=2"), a run file, an entry of a sweep '
-    "(FILE.toml:NAME) or of its folder (DIR:NAME)"
+    'name a strategy (fedavgm), central, linear, additive, changes ("proximal=0.1 epochs=2"), a run file, an entry '
+    "of a sweep (FILE.toml:NAME) or of its folder (DIR:NAME)"
 )
 _QUOTED = r""""[^"]*"|'[^']*'"""
 _WORD = re.compile(rf"""(?:\[(?:[^\]"']|{_QUOTED})*\]|{_QUOTED}|\\.|[^\s"'])+""")
@@ -117,6 +118,11 @@ def both_sides(
     return a or planner.side(methods[0]), b or planner.side(methods[1])
 
 
+def are_only_fits(methods: Sequence[str]) -> bool:
+    """Return whether these texts name no method that needs training artifacts."""
+    return all(method.rpartition("model=")[2] in (*FITS, CENTRAL) for method in methods)
+
+
 def _with_absolute_paths(settings: Settings, folder: Path) -> Settings:
     sources = settings.get("sources", {})
     if not isinstance(sources, Mapping):
@@ -162,11 +168,13 @@ class _Planner:
             return self._in_file(Path(path_text), entry)
         if "=" in method:
             return self._changed(method, changes_of(method))
+        if method in FITS:
+            return self._changed(method, {"sources.model": method})
         if method in built_in() or ":" in method:
             return self._changed(method, {"strategy": method})
         if is_recording_name(Path(method)):
             raise RunFileError(f"the recording {method} does not exist")
-        near = get_close_matches(method, built_in(), n=1)
+        near = get_close_matches(method, [*built_in(), *FITS], n=1)
         suggestion = f"did you mean {near[0]}? Otherwise, " if near else ""
         raise RunFileError(f"{method!r} is not a strategy, a change or a file", hint=f"{suggestion}{FORMS}")
 
@@ -278,7 +286,8 @@ def changes_of(text: str) -> dict[str, Any]:
             )
         except ValueError:
             raise RunFileError(f"{word!r} is not NAME=VALUE", hint='write changes as "proximal=0.1 epochs=2"') from None
-        name = _dotted_name(name)
+        # Any other model without a table is that of the labeller.
+        name = "sources.model" if name == "model" and value in FITS else _dotted_name(name)
         if f"{name}.fraction" in all_settings() and isinstance(value, int | float):
             # A number stands for the table's fraction, as for the options --stragglers and --quorum.
             name = f"{name}.fraction"

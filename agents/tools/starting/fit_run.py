@@ -39,6 +39,8 @@ def read_fit(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
         return request
     sources = dict(request.settings["sources"])
     name = str(sources.pop("model"))
+    if not request.knows_sites and sources.pop("artifacts", None):
+        note(f"the {name} model does not use the training artifacts")
     for other in filter(sources.get, ("artifacts", "code", "initial", "python", "sites")):
         raise WrongUsageError(f"the {name} model cannot have `sources.{other}`", hint="leave one of them out")
     if request.is_live and not request.knows_sites:

@@ -131,10 +131,11 @@ class RunPreparer:
             settings = tables_merged(settings, nested(self._fitting(request, data)))
         return convert_counts(settings) if request.conventions.converts_counts else settings
 
-    def fit_shared(self, request: RunRequest) -> dict[str, Any]:
+    def fit_shared(self, request: RunRequest, *, needs_artifacts: bool = True) -> dict[str, Any]:
         """Fit the settings that the runs of an experiment share. Raw data stay, because runs can label differently."""
         settings = dict(request.settings)
-        if not is_raw(request.source("data")) and request.source("code") is None and not names_fit(request):
+        needs_artifacts &= request.source("code") is None and not names_fit(request)
+        if needs_artifacts and not is_raw(request.source("data")):
             return self.fit(request)
         if not request.conventions.converts_counts:
             return settings

@@ -409,7 +409,7 @@ class AggregatorReplay:
             compare("the privacy", data.privacy, made.privacy)
             compare("the negative variances", data.negative_variances, made.negative_variances)
             if not without_waiting(self._driver.agrees_with(data.fit, made.fit)):
-                compare("the result of the fit", data.fit, made.fit)
+                compare("the result of the fit", data.fit, "other estimates, or another number of sums")
         else:
             compare("the model", data.model.sha256, made)
         return expected

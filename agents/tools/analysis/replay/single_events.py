@@ -273,7 +273,8 @@ class EvaluatorReplay:
             return recorded
         size = self._started.base_model.size
         parameters = parameters_of(self._objects, Ref(name=f"sha256-{digest}", sha256=digest, size=size))
-        if parameters.size * 4 != size:
+        # The models of a fit differ in their sizes.
+        if parameters.size * 4 != size and not self._started.config.fit:
             raise ObjectCorruptError(f"{4 * parameters.size} bytes instead of {size}")
         scores = self._held_out(parameters)
         # Older evaluators ranked probabilities even where these round to 0 or 1.

@@ -13,8 +13,9 @@ from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError,
 from fedbus.agents.core.fits.local import fitted_alone, without_held_out
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import study_of
+from fedbus.agents.core.fits.study import Rows, study_of
 from fedbus.agents.core.fits.survival import concordance, predicted_risks
+from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.fits import CONCORDANCE, CalibrationGroup, FitName
@@ -31,6 +32,8 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
 _REMEDY = "ask the coordinator for a schema with fewer columns, or join with a lower --min-count"
+_ROWS_FOR_PROGRESS = 1_000
+"""A large site scores a step on about so many rows. All held-out rows would take longer than the step itself."""
 log = logging.getLogger(__name__)
 
 
@@ -78,18 +81,23 @@ class FitLearner:
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
         """Score a model on the held-out rows. If it has seen them, take them out of it first."""
         model = self.model_in(parameters)
+        if self.owner.has_refused and self._fit.is_for_estimates and not model.has_converged:
+            # The fit may fail for this reason, and the coordinator then has to know which site it was.
+            return "refused_step"
+        rows = self.rows.held_out
+        if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
+            rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
         is_included = self.owner.sends_sums and self._run.site not in model.absent
         if self._fit.is_for_estimates and is_included and model.basis and model.origin:
             sent, _ = self.owner.step(model.basis, model.origin.coefficients)
-            model = without_held_out(model, self.rows.training, self.rows.held_out, sent)
-        sums = self.sums_of(model)
+            model = without_held_out(model, self.rows.training, rows, sent)
+        sums = self.sums_of(model, rows)
         if sums is None:
             return "too_few"
         return UserSums(parts=(sums,), calibration=self._calibration(model) if model.has_converged else ())
 
-    def sums_of(self, model: TableModel) -> ScoreSums | None:
-        """Return the results of a model on the held-out rows, or None if these allow no score."""
-        rows = self.rows.held_out
+    def sums_of(self, model: TableModel, rows: Rows) -> ScoreSums | None:
+        """Return the results of a model on held-out rows, or None if these allow no score."""
         if len(rows) < 2 or not len(self.rows.training):
             return None
         predictors = model.predictors(rows)
@@ -125,6 +133,7 @@ class FitParticipant(Participant):
         shortage = self.learner.rows.shortage
         return joined.model_copy(update={"doubts": (*joined.doubts, shortage.code)}) if shortage else joined
 
+    @one_thread()
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
         """Measure the model of a round. With the last one, repeat the description of the rows unless masks hid it."""
         measured = super().evaluate(number, model, check)
@@ -140,7 +149,7 @@ class FitParticipant(Participant):
         if not together.has_converged:
             return None
         try:
-            sums = self.learner.sums_of(fitted_alone(together, self.learner.rows.training))
+            sums = self.learner.sums_of(fitted_alone(together, self.learner.rows.training), self.learner.rows.held_out)
         except FitFailedError as error:
             log.info("%s: %s has no model alone: %s", self.run.started.run, self.run.site, error.message)
             return None

@@ -5,12 +5,13 @@ from __future__ import annotations
 import hashlib
 import logging
 import secrets
+from dataclasses import replace
 from functools import lru_cache
 
 import numpy as np
 from pydantic import BaseModel
 
-from fedbus.agents.core.fits.basis import Basis
+from fedbus.agents.core.fits.basis import Basis, Curve
 from fedbus.agents.core.fits.derivatives import EXTREME_PREDICTOR, Derivatives, Support, packed_length
 from fedbus.agents.core.fits.description import Totals
 from fedbus.agents.core.fits.families import family_of
@@ -39,7 +40,7 @@ class GuardedOwner(Owner):
 
     def __init__(self, rows: SiteRows, run: SiteRun, min_count: int, *, has_grids: bool) -> None:
         super().__init__(rows.used, rows.incomplete, has_grids=has_grids, merged=rows.merged)
-        self._abstains = rows.shortage is not None
+        self.sends_sums = rows.shortage is None
         self._started = run.started
         self._min_count = min_count
         self._record = run.folder / "steps.json"
@@ -51,24 +52,32 @@ class GuardedOwner(Owner):
         self._own_basis = lru_cache(maxsize=1)(self._with_full_knots)
 
     @property
-    def sends_sums(self) -> bool:
-        """Whether the site's rows are part of the fit."""
-        return not (self._abstains or self._answered.has_refused)
+    def has_refused(self) -> bool:
+        """Whether the site has refused a step of this run."""
+        return self._answered.has_refused
 
     def answer(self, model: TableModel) -> Floats:
         """Return the site's sums, or an answer without any. Raise SiteProblemError after too many steps."""
+        length = packed_length(len(model.coefficients)) if model.basis else 0
         if not self.sends_sums:
-            return self._without_sums(model)
+            return np.append(self._describe(self.rows[:0], Totals(abstaining=1)).packed(), np.zeros(length))
         if model.basis is None:
             return self.description.packed()
         self._count_step(model)
         derivatives, support = self.step(model.basis, model.coefficients)
         if objection := self._objection(support):
-            log.warning("%s: this site refuses a step, and sends no more sums: %s", self._started.run, objection)
+            log.warning("%s: this site refuses a step: %s", self._started.run, objection)
             self._answered.has_refused = True
             self._save()
-            return self._without_sums(model)
-        return np.append(self.description.packed(), derivatives.packed())
+            return np.append(self._describe(self.rows, Totals(refusing=1)).packed(), self._spoiled(length))
+        totals = self.description.totals._replace(coarsening=self._may_skip_knots(model.basis, derivatives))
+        return np.append(replace(self.description, totals=totals).packed(), derivatives.packed())
+
+    def _may_skip_knots(self, basis: Basis, derivatives: Derivatives) -> bool:
+        """Return whether a knot has no weight. To tell a skipped knot from an empty one would confirm a guess."""
+        weights = derivatives.hessian.diagonal()
+        of_knots = [weights[span][: len(term.knots)] for term, span in basis.spans() if isinstance(term, Curve)]
+        return self._min_count > 1 and not all(curve.all() for curve in of_knots)
 
     def _step(self, basis: Basis, coefficients: tuple[float, ...]) -> tuple[Derivatives, Support]:
         support = Support()
@@ -106,12 +115,7 @@ class GuardedOwner(Owner):
     def _save(self) -> None:
         write_atomically(self._record, self._answered.model_dump_json().encode())
 
-    def _without_sums(self, model: TableModel) -> Floats:
-        config = self._started.config
-        totals = Totals(refusing=self._answered.has_refused, abstaining=self._abstains)
-        length = packed_length(len(model.coefficients)) if model.basis else 0
-        if config.protection is None:
-            return np.append(self._describe(self.rows[:0], totals).packed(), np.zeros(length))
-        # Zeros would leave fewer sites in a masked sum than the others were promised. Random numbers spoil it instead.
+    def _spoiled(self, length: int) -> Floats:
+        """Return random sums. Zeros would leave fewer sites in a masked total than the others were promised."""
         fractions = np.frombuffer(secrets.token_bytes(8 * length), np.int64) / 2.0**63
-        return np.append(self._describe(self.rows, totals).packed(), fractions * (LARGEST_TOTAL / config.users))
+        return np.asarray(fractions * (LARGEST_TOTAL / self._started.config.users))

@@ -108,8 +108,7 @@ function Line(props: {
   const metric = metricOf(kind);
   // A stop rule or a spent privacy budget completes a run early.
   const isEarly = status === 'completed' && models < rounds && !line.has_visitors;
-  // Recognise a fit by its limit of rounds, because the list has no settings.
-  const isFit = line.is_at_sites && rounds === MAX_FIT_ROUNDS;
+  const isFit = line.is_fit;
   const isOpenEnded = isFit || rounds === NO_LAST_ROUND;
   const by = best_by === (further || DEFAULT_CRITERION) ? '' : ` ${metricBy(best_by, kind).name}`;
   // Other sites may have measured the base model.

@@ -57,6 +57,7 @@ export const PROBLEMS = {
   few_rows: 'it has too few usable rows for so many coefficients',
   few_cases: 'it has fewer events, or rows of a class, than its --min-count',
   many_steps: 'it has answered as many steps as its rules allow',
+  refused_step: 'its rules have refused a step that would rest on too few of its rows',
 };
 /** Why a real user's scores may mean little. */
 export const DOUBTS = {

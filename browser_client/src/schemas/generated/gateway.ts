@@ -27,6 +27,7 @@ export const RunLine = record({
   classes: withDefault(list(text()), []),
   class_count: withDefault(integer(0), 0),
   is_at_sites: withDefault(flag, false),
+  is_fit: withDefault(flag, false),
   has_visitors: withDefault(flag, false),
 });
 export type RunLine = Checked<typeof RunLine>;

@@ -18,8 +18,6 @@ export const USEFUL_AUC = 0.7;
 export const GUESSED_AUC = 0.55;
 /** Name of the score of a survival model. */
 export const CONCORDANCE = 'concordance';
-/** The setting `rounds` of a fit, which only limits it. */
-export const MAX_FIT_ROUNDS = 41;
 /** The level that stands for a gap in the result of a fit. */
 export const MISSING = '(missing)';
 /** The settings and groups of settings that a fit does not have. */

@@ -1,0 +1,1 @@
+"""Measure the models from sums beside statsmodels, lifelines and NVIDIA FLARE."""

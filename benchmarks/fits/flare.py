@@ -1,0 +1,111 @@
+"""Time a logistic regression at four live hospitals beside NVIDIA FLARE's Newton-Raphson recipe in its simulator.
+
+Usage: ``python -m benchmarks.fits.flare FOLDER``, with the folder of ``benchmarks.heart``. The time of fedbus runs from
+typing ``fedbus run start`` to the end of the run, with sites that are connected. FLARE's simulator has no such state,
+so its time includes starting its server and clients. The sites have ``--min-count 1``, because FLARE has no such rules.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import json
+import os
+import re
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+from statistics import median
+
+import httpx
+import numpy as np
+import pandas as pd
+
+from benchmarks.common import report
+from benchmarks.fits.studies import pooled
+from benchmarks.heart import COLUMNS, FEDBUS, HOSPITALS, fedbus, start
+from benchmarks.peers.environments import environment, python_of
+
+REPEATS = 3
+
+
+def write_tables(folder: Path) -> None:
+    """Write each hospital's complete rows as CSV for fedbus, and as a design matrix with labels for FLARE."""
+    for name in HOSPITALS:
+        file = folder / f"processed.{name}.data"
+        rows = pd.read_csv(file, names=COLUMNS, usecols=[*range(10), 13], na_values="?").dropna()
+        rows["disease"] = (rows.disease > 0).astype(int)
+        rows.to_csv(f"{name}.csv", index=False)
+        np.save(name, np.insert(rows.to_numpy(float), 0, 1, axis=1))
+
+
+async def connect_sites(stack: contextlib.AsyncExitStack) -> httpx.AsyncClient:
+    """Start the coordinator and the sites, and write the schema. Return a client that may watch runs."""
+    start(stack, "up", "Start a run", *FEDBUS, "up", "--port", "0", "--nats-port", "0")
+    invitations = re.findall(r"join (\S+) --token (\S+)", await fedbus(f"site invite {' '.join(HOSPITALS)}"))
+    for name, (url, token) in zip(HOSPITALS, invitations, strict=True):
+        words = f"site join {url} --token {token} --data {name}.csv --min-count 1 -o {name}"
+        start(stack, name, "is connected", *FEDBUS, *words.split())
+    await fedbus("site schema --label disease")
+    headers = {"Authorization": f"Bearer {(await fedbus('token create --role watch')).split()[0]}"}
+    return await stack.enter_async_context(httpx.AsyncClient(base_url=url, headers=headers, timeout=120))
+
+
+async def time_fedbus(http: httpx.AsyncClient, run: str) -> float:
+    """Return the seconds from the command to the end of its run."""
+    began = time.perf_counter()
+    await fedbus(f"run start --name {run} --sites all --like schema.json --model linear --start-round")
+    async with http.stream("GET", f"/runs/{run}/events") as feed:
+        async for line in feed.raise_for_status().aiter_lines():
+            if "run.finished" in line:
+                return time.perf_counter() - began
+    raise RuntimeError(f"the events of {run} have ended before the run")
+
+
+async def measure() -> None:
+    """Let both take turns, and report their medians."""
+    job = [python_of("flare"), "-m", "benchmarks.peers.flare.job"]
+    ours = []
+    theirs = []
+    async with contextlib.AsyncExitStack() as stack:
+        began = time.perf_counter()
+        http = await connect_sites(stack)
+        connecting_s = time.perf_counter() - began
+        for repeat in range(REPEATS):
+            ours.append(await time_fedbus(http, f"heart{repeat}"))
+            await fedbus(f"report heart{repeat} -o report")
+            await asyncio.to_thread(subprocess.run, job, env=environment(), check=True, stdout=subprocess.DEVNULL)
+            flare = json.loads(Path("flare.json").read_text())
+            theirs.append(flare["seconds"])
+            print(f"fedbus {ours[-1]:.2f} s, FLARE {theirs[-1]:.2f} s", flush=True)
+    estimates = pd.read_csv("report/coefficients.csv").estimate
+    exact, errors = np.transpose(list(pooled(Path.cwd(), "logit", "disease")["coefficients"].values()))
+    report(
+        "fit_flare",
+        ours=median(ours),
+        reference=median(theirs),
+        unit="s",
+        goal="at most 0.2",
+        first_run_s=ours[0],
+        starting_coordinator_and_sites_s=connecting_s,
+        standard_errors_from_statsmodels=float(np.abs((estimates - exact) / errors).max()),
+        the_same_for_flare=float(np.abs((flare["coefficients"] - exact) / errors).max()),
+    )
+
+
+def main() -> None:
+    """Measure in a temporary folder."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=lambda name: Path(name).resolve())
+    folder = parser.parse_args().folder
+    # The commands then find the broker of `fedbus up` in their folder.
+    os.environ.pop("NATS_URL", None)
+    with tempfile.TemporaryDirectory() as work, contextlib.chdir(work):
+        write_tables(folder)
+        asyncio.run(measure())
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,73 @@
+"""Run a fit at simulated sites, and the same model on the pooled rows in another package."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import fedbus
+from benchmarks.peers.environments import environment, python_of
+from fedbus.agents.core.fits.model import TableModel, read_model
+from fedbus.agents.core.schemas.events import ModelPublished
+from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.tools.sites.learner import SiteSetup
+from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.simulation import Simulation
+
+
+class Fitted(NamedTuple):
+    """The end of a fit."""
+
+    rounds: int
+    model: TableModel
+    result: FitResult
+
+    @classmethod
+    def of(cls, run: Simulation) -> Fitted:
+        """Read a simulated fit that has converged."""
+        last = [event.data for event in run.events() if isinstance(event.data, ModelPublished)][-1]
+        assert last.fit is not None
+        assert last.fit.result is not None
+        objects = run._bus.objects
+        result = FitResult.model_validate_json(objects.read(last.fit.result))
+        return cls(last.round, read_model(objects.read(last.model)), result)
+
+
+def sites_in(folder: Path) -> dict[str, Path]:
+    """Return the CSV file of each site."""
+    return {file.stem: file for file in sorted(folder.glob("*.csv"))}
+
+
+def schema_in(folder: Path, label: str, event: str = "") -> Path:
+    """Do the work of ``fedbus site schema`` for the files in a folder."""
+    summaries = {site: summary_of(SiteSetup(file)) for site, file in sites_in(folder).items()}
+    path = folder / "schema.json"
+    path.write_bytes(merged_schema(summaries, label, event or None)[0])
+    return path
+
+
+def linear_at_sites(schema: Path, **settings: Any) -> Fitted:
+    """Fit the files beside a schema, with the sites' default rules."""
+    return Fitted.of(fedbus.simulate(sites=sites_in(schema.parent), like=schema, model="linear", **settings))
+
+
+def pooled(folder: Path, kind: str, label: str, event: str = "") -> dict[str, Any]:
+    """Return the output of ``benchmarks.peers.statistics.pooled``."""
+    command = [python_of("statistics"), "-m", "benchmarks.peers.statistics.pooled", str(folder), kind, label, event]
+    return dict(json.loads(subprocess.check_output(command, env=environment())))
+
+
+def largest_differences(result: FitResult, reference: dict[str, list[float]]) -> tuple[float, float]:
+    """Return those of the coefficients and of their standard errors, both in the reference's standard errors."""
+    assert len(result.effects) == len(reference)
+    outcomes = list(dict.fromkeys(effect.outcome for effect in result.effects))
+    of_estimates = []
+    of_errors = []
+    for effect in result.effects:
+        name = f"{outcomes.index(effect.outcome)}/{effect.column}"
+        estimate, error = reference.get(f"{name}={effect.level}") or reference[name]
+        of_estimates.append(abs(effect.estimate - estimate) / error)
+        of_errors.append(abs(effect.standard_error - error) / error)
+    return max(of_estimates), max(of_errors)

@@ -1,0 +1,1 @@
+"""Fit a logistic regression with NVIDIA FLARE."""

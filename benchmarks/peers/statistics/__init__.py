@@ -1,0 +1,1 @@
+"""Fit pooled rows with statsmodels and lifelines."""
