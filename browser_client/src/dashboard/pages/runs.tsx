@@ -7,7 +7,7 @@ import { displayName } from '../../runs/details';
 import { duration } from '../../runs/durations';
 import { NO_LAST_ROUND } from '../../schemas/generated/events';
 import type { RunLine } from '../../schemas/generated/gateway';
-import { DEFAULT_CRITERION, MAX_FIT_ROUNDS } from '../../schemas/generated/results';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { capital, counted, quantity, roundName, shortList } from '../format';
 import { metricBy, metricOf, sharedName, toneOf } from '../metric';
