@@ -56,7 +56,8 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
 
 def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> QuantityLabel:
     """Return the label of survival times. Raise PreparationError unless the sites have numbers that can be times."""
-    if differing := difference({site: column for site, column in columns.items() if _has_values(column)}):
+    filled = {site: column for site, column in columns.items() if _has_values(column)}
+    if differing := difference(filled):
         raise _disagreement(f"the time {name} has {differing}")
     numbers = {site: column for site, column in columns.items() if _has_numbers(column)}
     mean, deviation = moments(column.sums[0] for column in numbers.values())
@@ -82,7 +83,8 @@ def check_events(name: str, columns: BySite, sites: Sequence[str], conflict: Not
             having.append(site)
     if not having:
         raise PreparationError(f"there are no events in {name}, or fewer than --min-count at each site", hint=hint)
-    if lacking := [site for site in sites if site not in having]:
+    lacking = [site for site in sites if site not in having]
+    if lacking:
         conflict(f"the event {name} is missing or rare at {listed(lacking)}; a site needs --min-count events")
 
 

@@ -45,6 +45,12 @@ async def test_a_released_site_trains_beside_one_of_today_and_its_folder_continu
     events = await federation.until("table")
     assert [each.updates for each in only(ModelPublished, events)] == [2, 2]
     assert only(ModelEvaluated, events)[-1].users == ("bern", "lyon")
+
+    # The released site knows no fits. It sends nothing for one, and the run goes on without it.
+    await federation.start("sums", "--like", "schema.json", "--model", "linear", "--quorum", "0.5")
+    events = await federation.until("sums")
+    assert events[-1].status == "completed"
+    assert {each.updates for each in only(ModelPublished, events)} == {1}
     for site in (bern, lyon):
         await site.says("table: the model of round 2 is in")
         await site.stop()

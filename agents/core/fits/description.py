@@ -79,6 +79,11 @@ class Tally(NamedTuple):
         return self.variable.is_yes_no or has_such_variance
 
     @property
+    def is_constant(self) -> bool:
+        """Whether all rows have the same number or level."""
+        return len(self.present_levels) < 2 and not self.deviation
+
+    @property
     def present_levels(self) -> list[int]:
         """The indices of the levels that have rows."""
         return [index for index, count in enumerate(self.counts) if count > 0]

@@ -48,7 +48,7 @@ def check_rows(description: Description) -> None:
         raise too_few_rows(description, "no rows are left")
     if event and not description.tallies[-1].total:
         raise FitFailedError(f"no row has an event; write 1 or yes in {quoted(event.name)} where it has happened")
-    if len(label.present_levels) < 2 and not label.deviation:
+    if label.is_constant:
         same = f"the label {quoted(label.variable.name)} is the same in all rows"
         if label.merging:
             raise FitFailedError(f"{same}, because no site has --min-count rows of another class; ask for a lower one")

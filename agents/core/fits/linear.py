@@ -54,7 +54,7 @@ class LinearFit(TableFit):
         for name, count in zip(label.variable.levels, label.counts, strict=True):
             if not count:
                 raise FitFailedError(f"no row of the fit has the class {quoted(name)}; remove it from the schema")
-        constant = [tally for tally in description.inputs if len(tally.present_levels) < 2 and not tally.deviation]
+        constant = [tally for tally in description.inputs if tally.is_constant]
         if constant:
             raise failures.constant(constant, description)
         terms = [_term(index, tally) for index, tally in enumerate(description.inputs)]

@@ -24,7 +24,8 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
         yield f"The fit went on without {some_of(model.absent, _SHOWN_NAMES)}."
     yield from _rules_in_words(model, description)
     used = {term.input for term in model.basis.terms}
-    if unused := [variable.name for index, variable in enumerate(model.study.inputs) if index not in used]:
+    unused = [variable.name for index, variable in enumerate(model.study.inputs) if index not in used]
+    if unused:
         yield f"The model leaves out columns that are constant or nearly so: {some_of(unused, _SHOWN_NAMES)}."
 
 
@@ -43,7 +44,8 @@ def _rules_in_words(model: TableModel, description: Description) -> Iterator[str
         )
     if sites := round(description.label.merging):
         yield f"{changed} {count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows."
-    if merged := [tally.variable.name for tally in description.inputs if tally.merging]:
+    merged = [tally.variable.name for tally in description.inputs if tally.merging]
+    if merged:
         yield (
             f"The sites' rules may have changed the result: in {some_of(merged, _SHOWN_NAMES)}, values with fewer "
             "than --min-count rows at a site have joined a frequent one there. For exact estimates, merge rare "

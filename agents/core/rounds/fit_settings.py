@@ -26,7 +26,7 @@ OF_AVERAGING = (
 )
 """Settings that steer how weights are trained and averaged. A fit has nothing of the kind to steer."""
 FIXED: dict[str, Any] = {"rounds": MAX_FIT_ROUNDS, "training": {"learning_rate": LEARNING_RATE, "select": "all"}}
-"""Those of them that a fit's config has with another value than the default, or that have no default."""
+"""The values that every fit has for some of these settings. The others keep their defaults."""
 _DERIVED = ("training.augmentation", "training.batch_size")
 """The beginnings of the paths that fedbus fills in for every run."""
 

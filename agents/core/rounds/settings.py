@@ -54,8 +54,9 @@ def check_settings(config: RunConfig) -> None:
         SettingsConflictError, ProtectionConflictError: two settings contradict each other.
         FedbusError: the task type, strategy or encoding does not exist, or the strategy cannot be created.
     """
-    has_own_scores = (config.kind == OWN_CODE and config.code_digest) or (config.kind == SURVIVAL and config.fit)
-    if not has_own_scores:
+    is_scored_by_code = config.kind == OWN_CODE and config.code_digest
+    is_scored_by_fit = config.kind == SURVIVAL and config.fit
+    if not (is_scored_by_code or is_scored_by_fit):
         check_task_type(config.kind)
     for reason, hint in (*fit_conflicts(config), *visitor_conflicts(config), *site_conflicts(config)):
         raise SettingsConflictError(reason, hint=hint)

@@ -7,10 +7,11 @@ from functools import partial
 from pathlib import Path
 from typing import Literal
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RoundPlanned, UserEvaluated
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.run_lookup import find_models
+from fedbus.agents.tools.analysis.fit_tables import result_in
 from fedbus.agents.tools.analysis.replay.outcome import first_start
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -60,7 +61,8 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
     rounds = {0, models.pick(None), *([models.best.round] if models.best else [])}
     refs = [started.dataset, started.artifacts, *([dataset.truth] if dataset.truth else [])]
     refs += await _exported_files(bus, started.artifacts) if started.config.has_graph else []
-    refs += [data.fit.result for data in payloads if isinstance(data, ModelPublished) and data.fit and data.fit.result]
+    if result := result_in(events):
+        refs.append(result)
     refs += [models.models[number] for number in sorted(rounds)]
     refs += [data.spec for data in payloads if isinstance(data, RoundPlanned)]
     refs += [data.details for data in payloads if isinstance(data, ModelEvaluated) and data.details]

@@ -54,7 +54,8 @@ def read_fit(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
     unused = OF_AVERAGING if request.knows_sites else (*OF_AVERAGING, "quorum")
     settings = {key: value for key, value in request.settings.items() if key not in unused}
     dropped = {key: value for key, value in request.settings.items() if key in unused}
-    if keys := [f"`{all_settings()[path].key}`" for path, _ in flat(dropped) if path in all_settings()]:
+    keys = [f"`{all_settings()[path].key}`" for path, _ in flat(dropped) if path in all_settings()]
+    if keys:
         note(f"the {name} model ignores {', '.join(keys)}: it comes from sums, and ends when it has converged")
     return replace(request, settings={**settings, **FIXED, "sources": sources, "fit": name})
 
