@@ -13,6 +13,7 @@ from datetime import datetime
 from weakref import WeakSet
 
 from fedbus.agents.aggregator.distributed_aggregation import DistributedAggregation, OnBatch
+from fedbus.agents.core.fits.interface import FitFailedError
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
 from fedbus.agents.core.schemas.events import (
@@ -204,7 +205,9 @@ class Aggregator(LiveAgent):
 
     def report(self, aggregation: RoundAggregation, error: FedbusError) -> None:
         """Log the error because of which a round fails."""
-        if isinstance(error, StrategyBrokenError):
+        # The rows are the cause of a failed fit, so its traceback would tell nothing.
+        is_explained = isinstance(error, FitFailedError) and error.__cause__ is None
+        if isinstance(error, StrategyBrokenError) and not is_explained:
             log.error("%s", error.message, exc_info=error, extra=_log_fields(aggregation.state))
         else:
             log.error("%s [%s]", error.message, error.code, extra=_log_fields(aggregation.state))

@@ -244,7 +244,8 @@ class Driver(ABC):
         return aggregation.published(model, state, made.negative_variances if made else 0, fit)
 
     async def _store_progress(self, solved: Solved) -> FitProgress:
-        return FitProgress(sums=solved.sums, result=await self.store_result(solved.result) if solved.result else None)
+        result = await self.store_result(solved.result) if solved.result else None
+        return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)
 
     def _fail(self, aggregation: RoundAggregation, error: RoundError) -> None:
         self.report(aggregation, error)

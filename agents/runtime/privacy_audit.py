@@ -103,6 +103,11 @@ async def audit_user(
         raise AuditRefusedError(f"the users of {started.run} keep their examples", hint=_ONLY_SIMULATED_HINT)
     if noise is not None and started.config.protection is not None:
         raise AuditRefusedError(f"{started.run} is protected, so its sums have their noise", hint="omit --noise")
+    if not started.config.has_graph:
+        raise AuditRefusedError(
+            f"the audit rebuilds only images from a model's graph, and {started.run} has none",
+            hint="that proves nothing: sums and updates can reveal the rows of a table too",
+        )
     manifest = await read_document(bus, started.artifacts, ArtifactManifest)
     _check_model(manifest)
     dataset = await asyncio.to_thread(RunDataset.model_validate_json, await bus.objects.get(started.dataset))

@@ -98,7 +98,8 @@ class InferenceModel:
             if self.kind != DEFAULT_TASK_TYPE:
                 raise ModelExportError(
                     f"{_name(model)} is a model for {self.kind}, and only ONNX files of image models can be opened",
-                    hint="export it with --format raw, and give its parameters.f32 together with --artifacts",
+                    hint="export it with --format raw, and give its parameters.f32 together with --artifacts; a linear "
+                    "or additive model predicts with the program in its README.md",
                 ) from None
             raise ModelExportError(
                 f"{_name(model)} has no metadata about its input images", hint="write it with fedbus model export"

@@ -67,7 +67,8 @@ def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> Quant
             hint="name a --label with the time from the start of follow-up to the event or to its end, such as days",
         )
     label = _quantity(name, in_usual_unit(name, numbers, conflict), mode(column.unit for column in numbers.values()))
-    return label.model_copy(update={"event": event})
+    # Cox's model takes the exact times, so the file that people edit needs no long list of levels.
+    return label.model_copy(update={"event": event, "levels": levels_of(np.array([0, label.high]))})
 
 
 def check_events(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 
 import pandas as pd
@@ -46,5 +47,7 @@ async def test_sites_get_the_pooled_survival_model_with_masks_without_torch_and_
     federation.sites["oslo"].process.send_signal(signal.SIGKILL)
     await shell.run("round", "start", "two")
     await federation.until("two")
-    assert "The fit went on without oslo." in await shell.run("report", "two", "-o", "two")
+    report = await shell.run("report", "two", "-o", "two")
+    assert "The fit went on without oslo." in report
+    assert re.search(r"oslo +373 +\d+ +– +–", report)
     assert_as_pooled(pd.read_csv(shell.folder / "two" / "coefficients.csv"), tables[:2], "days")

@@ -46,6 +46,7 @@ class Solved(NamedTuple):
     model: bytes
     sums: int = 0
     result: FitResult | None = None
+    begins_again: bool = False
 
 
 class Fit(Protocol[Examples]):

@@ -57,7 +57,7 @@ class LinearFit(TableFit):
         constant = [tally for tally in description.inputs if tally.is_constant]
         if constant:
             raise failures.constant(constant, description)
-        terms = [_term(index, tally) for index, tally in enumerate(description.inputs)]
+        terms = [_term(index, tally, description.study) for index, tally in enumerate(description.inputs)]
         width = 1 + sum(term.width for term in terms)
         if description.totals.rows <= width:
             raise failures.too_few_rows(description, f"{description.totals.rows} rows cannot fix {width} coefficients")
@@ -74,9 +74,13 @@ class LinearFit(TableFit):
         return step.gain < _SMALL_GAIN and bool(np.abs(step.change).max() < _SMALL_MOVE)
 
 
-def _term(index: int, tally: Tally) -> Term:
+def _term(index: int, tally: Tally, study: Study) -> Term:
     if tally.variable.levels:
         reference, *others = tally.present_levels
         return Levels(input=index, levels=tuple(others), reference=reference)
+    if not tally.is_flag:
+        return Slope(input=index, centre=tally.mean, spread=tally.deviation)
+    # Without an intercept, the centre is what a predicted hazard ratio compares with.
+    centre = tally.mean if family_of(study).has_intercept else 0.0
     # A flag is not scaled, so that the limit of a step means the same for it as for a category.
-    return Slope(input=index, centre=tally.mean, spread=1.0 if tally.is_flag else tally.deviation)
+    return Slope(input=index, centre=centre, spread=1.0)

@@ -8,10 +8,14 @@ from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.survival import horizon_of
-from fedbus.data.wording import count_of, some_of
+from fedbus.data.wording import count_of, quoted, some_of
 
 _SHOWN_NAMES = 20
 """Most columns or sites that a sentence names. It counts the others."""
+_FOR_EXACT_ESTIMATES = (
+    ' For exact estimates, merge rare categories into "other" by deleting them from the schema, remove these columns, '
+    "or ask the sites for a lower --min-count."
+)
 
 
 def notes_on(model: TableModel, description: Description) -> Iterator[str]:
@@ -22,11 +26,21 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
         yield f"The fit leaves out {gaps_in_words(description)}."
     if model.absent:
         yield f"The fit went on without {some_of(model.absent, _SHOWN_NAMES)}."
+    if empty := list(_empty_categories(description)):
+        yield f"No row of the fit has {some_of(empty, _SHOWN_NAMES)}. That is too rare, or the schema misspells it."
     yield from _rules_in_words(model, description)
     used = {term.input for term in model.basis.terms}
     unused = [variable.name for index, variable in enumerate(model.study.inputs) if index not in used]
     if unused:
         yield f"The model leaves out columns that are constant or nearly so: {some_of(unused, _SHOWN_NAMES)}."
+
+
+def _empty_categories(description: Description) -> Iterator[str]:
+    """Yield the categories of the schema that have no rows. The last level is "other", which nobody has listed."""
+    for tally in description.inputs:
+        for level, count in zip(tally.variable.levels[:-1], tally.counts, strict=False):
+            if not count:
+                yield f"{tally.variable.name} = {quoted(level)}"
 
 
 def _rules_in_words(model: TableModel, description: Description) -> Iterator[str]:
@@ -45,12 +59,12 @@ def _rules_in_words(model: TableModel, description: Description) -> Iterator[str
     if sites := round(description.label.merging):
         yield f"{changed} {count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows."
     merged = [tally.variable.name for tally in description.inputs if tally.merging]
+    # A penalty shrinks the effects of rare values anyway.
+    remedy = "" if model.smoothing else _FOR_EXACT_ESTIMATES
     if merged:
         yield (
             f"The sites' rules may have changed the result: in {some_of(merged, _SHOWN_NAMES)}, values with fewer "
-            "than --min-count rows at a site have joined a frequent one there. For exact estimates, merge rare "
-            'categories into "other" by deleting them from the schema, remove these columns, or ask the sites for a '
-            "lower --min-count."
+            "than --min-count rows at a site have joined a frequent one there." + remedy
         )
 
 
@@ -66,3 +80,10 @@ def predicted_in_words(study: Study) -> str:
     if study.event:
         return f"risk of {study.event.name} until {study.label.name} = {horizon_of(study):g}"
     return f"probability of {study.label.name}" if study.label.levels else study.label.name
+
+
+def events_in_words(description: Description) -> str:
+    """Return a blank and a sentence with the number of events, or an empty text if the label is no survival time."""
+    if description.study.event is None:
+        return ""
+    return f" The rows have {count_of(round(description.tallies[-1].total), 'event')}."

@@ -19,7 +19,7 @@ from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.model import Origin, TableModel, read_model
 from fedbus.agents.core.fits.newton import Step, newton_step
-from fedbus.agents.core.fits.notes import notes_on, predicted_in_words
+from fedbus.agents.core.fits.notes import events_in_words, notes_on, predicted_in_words
 from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.fits.threads import one_thread
@@ -114,7 +114,7 @@ class TableFit(Fit[Owner]):
         parent = read_model(model).model_copy(update={"absent": tuple(absent)})
         description = Description.unpacked(total, parent.study, has_grids=self.has_curves)
         if description.digest != parent.rows_digest:
-            return self._solved(self._begun(parent, description))
+            return self._solved(self._begun(parent, description))._replace(begins_again=parent.attempt > 0)
         size = len(parent.coefficients)
         sums = Derivatives.unpacked(total[-packed_length(size) :], size)
         try:
@@ -188,7 +188,7 @@ class TableFit(Fit[Owner]):
         study = model.study
         result = FitResult(
             title=f"{self.title(study)} of {study.label.name}",
-            method=self._method(study),
+            method=self._method(study) + events_in_words(description),
             family=study.family,
             classes=study.label.levels,
             ratio=family_of(study).ratio,

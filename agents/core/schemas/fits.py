@@ -110,3 +110,4 @@ class FitProgress(Frozen):
     result: Annotated[Ref | None, Document(FitResult)] = optional(
         None, "JSON object (FitResult): set once the fit has converged"
     )
+    begins_again: bool = optional(False, "true if the rows have changed, so that the earlier steps are void")

@@ -23,7 +23,7 @@ _OUTPUTS: dict[FamilyName, str] = {
     "classes": "the logit of each class, float32 [n, classes]",
     "quantity": "the label in its own unit, float32 [n]",
     "survival": "the logarithm of the hazard ratio, float32 [n]. It compares with a row of the same site that has the "
-    "mean of each number and the reference of each category",
+    f"reference of each column in {COEFFICIENTS}, or else its mean",
 }
 _PRINTING: dict[FamilyName, str] = {
     "classes": f"""odds = numpy.exp(output - output.max())

@@ -28,6 +28,7 @@ from fedbus.agents.core.schemas.events import (
     UserEvaluated,
     UserJoined,
 )
+from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.measures import ACCURACY, LOSS
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Score
@@ -96,6 +97,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             counts = f", who report {number_of(new, 'new examples')}"
             counts += f" and {number_of(wrong, 'corrections')}" * view.has.classes
             return f"round {data.round}: new model of {number_of(data.updates, 'visitors')}{counts * bool(new)}"
+        case ModelPublished(fit=FitProgress(begins_again=True)) as data:
+            return f"round {data.round}: the fit begins again, because a site has left, returned or changed its rows"
         case ModelPublished() as data:
             return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data:
@@ -178,7 +181,7 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
             return f"round {data.round}: helper {data.helper} {answer}"
         case MasksSummed() as data:
             return f"round {data.round}: helper {data.helper} sent its sum of masks"
-        case ModelPublished() as data:
+        case ModelPublished() as data if not (data.fit and data.fit.begins_again):
             own = f"; {text}" if (text := _own_accuracy_line(view, data.round - 1)) else ""
             return f"round {data.round}: new model of {number_of(data.updates, 'updates')}{own}"
         case _:

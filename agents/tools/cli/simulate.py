@@ -195,6 +195,8 @@ async def _from_run(
     """Return the settings of a run that starts from a model of another one, and copy what it needs."""
     async with opened_run(run, command="simulate") as source:
         check_on_server(source.started)
+        if fit := source.started.config.fit:
+            raise typer.BadParameter(f"a fit has nothing to continue; use --data and --model {fit} instead of --from")
         new = await successor_of_options(source.bus, source.started, choice, options)
         if new.warning:
             errors.print(new.warning, soft_wrap=True)

@@ -302,6 +302,8 @@ def check_sides(first: Side, second: Side) -> str:
     if first.runs and second.runs:
         if first.runs[0].is_central or second.runs[0].is_central:
             return ""
+        if first.runs[0].config.fit or second.runs[0].config.fit:
+            return "The interval covers the seeds, and not the choice of the held-out examples."
         return _differences(first.runs[0], second.runs[0])
     if any(run.is_central for side in (first, second) for run in side.finished.values()):
         return ""

@@ -274,7 +274,8 @@ def check_sources(request: RunRequest) -> None:
     if not is_raw(data):
         raise WrongUsageError(
             "`sources.model` needs photos (`sources.data=FOLDER`); for a prepared dataset, build the model with "
-            "fedbus artifacts build"
+            "fedbus artifacts build",
+            hint="for a table, the model is linear or additive",
         )
 
 

@@ -7,8 +7,10 @@ files and the key of an API.
 from __future__ import annotations
 
 from dataclasses import replace
+from difflib import get_close_matches
 from pathlib import Path
 
+from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
@@ -53,6 +55,8 @@ def prepare_raw(
     source, artifacts = preparation.source, None
     assert isinstance(source, Path)
     if model is not None:
+        if "/" not in model and not Path(model).exists() and (near := get_close_matches(model.lower(), FITS, n=1)):
+            raise PreparationError(f"there is no model {model!r} for these data", hint=f"did you mean {near[0]}?")
         if source.is_dir() and not any(path.suffix.lower() in image_suffixes() for path in source.rglob("*")):
             raise PreparationError(f"{source} has no photos", hint="leave out `sources.model` for other data")
         classes = photo_classes(source, preparation) if has_labels else None

@@ -57,7 +57,7 @@ def artifacts_for(
     if model is not None:
         if dataset.table is not None:
             raise WrongUsageError(
-                f"a table has the models {' and '.join(FITS)}; `sources.model={model}` needs photos",
+                f"a table has the models {' and '.join(FITS)}, and not `sources.model={model}`",
                 hint="name one of them, or leave `sources.model` out for a perceptron",
             )
         if artifacts is not None or dataset.image is None:

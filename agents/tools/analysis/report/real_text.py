@@ -112,7 +112,9 @@ def fitting_sites_table(report: RunReport) -> TextTable:
     rows = []
     for site in report.real_users:
         counts = [NONE if count is None else f"{count:,}" for count in (site.examples, site.held_out)]
-        scores = [measure.text(criterion.value(it) if it else None, NONE) for it in (site.together, site.alone)]
+        # The last score of a site that has left is that of a mere step.
+        together = None if site.why_no_scores else site.together
+        scores = [measure.text(criterion.value(it) if it else None, NONE) for it in (together, site.alone)]
         rows.append((site.user, *counts, *scores))
     caption = f"{measure.name} on each site's held-out rows. Alone: the same model from the site's training rows only."
     return TextTable(caption, ("site", "rows", "held out", "together", "alone"), rows)

@@ -31,11 +31,11 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
         division = source.divided(read_split(run))
         encoder = Encoder(setup, run, source, note)
         parts = [encoder.examples(part) for part in division.parts()]
-        findings = checked_findings(parts, source, setup, run, note)
         rows = Rows(study, np.hstack([_rows_of(part, run, study).columns for part in parts]))
+        _check_outcomes(rows, setup)
+        findings = checked_findings(parts, source, setup, run, note)
         keep_findings(run, findings, division.fingerprint(), trains=True)
     keep_split(run, division.split)
-    _check_outcomes(rows, setup)
     _check_magnitudes(rows, run.started.config.users)
     return rows, len(parts[0])
 
@@ -70,7 +70,7 @@ def _check_times(times: Floats, name: str, origin: Origin) -> None:
     if times.min() < 0:
         table = origin.contents.table
         row = table.row(int(origin.rows[times.argmin()]))
-        message = f"{table.source}, {row}: the time {name} is {times.min():g}, and a time cannot be negative"
+        message = f"{table.source}, {row}: {name} is {times.min():g}, and a time cannot be negative"
         raise SiteProblemError("negative_time", message, hint="correct it, or empty the cell", column=name)
 
 

@@ -167,7 +167,7 @@ export const RoundPrivacy = record({
 export type RoundPrivacy = Checked<typeof RoundPrivacy>;
 
 /** What a fit needs after a model, or its result. */
-export const FitProgress = record({ sums: integer(0), result: optional(Ref) });
+export const FitProgress = record({ sums: integer(0), result: optional(Ref), begins_again: withDefault(flag, false) });
 export type FitProgress = Checked<typeof FitProgress>;
 
 /** The aggregator combined the updates of a round into the new global model. */

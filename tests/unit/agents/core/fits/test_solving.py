@@ -49,6 +49,7 @@ def solve(name: str, parts: list, is_away=lambda number: False):
         total = sum(as_integers(fit.sums(owner, solved.model), len(owners)) for owner in present)
         assert len(total) == solved.sums
         solved = fit.solve(total / UNIT, solved.model, ["last"] * is_away(number))
+        assert solved.begins_again == (number > 1 and is_away(number) != is_away(number - 1))
         if solved.result:
             return read_model(solved.model), solved.result, number
     raise AssertionError("the fit has outlasted its rounds")

@@ -99,6 +99,9 @@ def test_a_linear_model_equals_statsmodels_on_the_pooled_rows(label, capsys, mon
     first, second, with_gap, unknown = predicted(pd.DataFrame(new), capsys, monkeypatch)
     age, _, _, _, west = coefficients.estimate[-5:]
     assert predictor_in(second) - predictor_in(first) == pytest.approx(10 * age + west, rel=5e-3)
+    if label == "days":
+        means = pd.concat(tables).dropna()[["age", "dose"]].mean()
+        assert predictor_in(first) == pytest.approx(np.dot([50, 20] - means, coefficients.estimate[:2]), abs=1e-3)
     assert "no prediction" in with_gap
     assert "no prediction" in unknown
 
@@ -125,6 +128,14 @@ def test_a_number_that_equals_the_mean_is_no_gap():
     Path("schema.json").write_text(json.dumps(schema))
 
     assert_as_pooled(exported(fit()), tables, "ill")
+
+
+def test_the_result_names_a_misspelt_category():
+    agreed("ill")
+    Path("schema.json").write_text(Path("schema.json").read_text().replace('"east"', '"eats"'))
+    exported(fit())
+
+    assert "No row of the fit has ward = 'eats'" in Path("model/README.md").read_text()
 
 
 def test_scores_do_not_reward_a_model_that_has_learned_noise():
@@ -169,7 +180,7 @@ def test_the_result_names_a_column_with_merged_categories_and_keeps_texts_as_tex
             lambda rows: rows.assign(dose=rows.dose.mask(rows.index == 5, 99999999)),
             r"dose has the number 1e\+08",
         ),
-        ("days", lambda rows: rows.assign(days=rows.days.mask(rows.index == 5, -2)), "row 7: the time days is -2"),
+        ("days", lambda rows: rows.assign(days=rows.days.mask(rows.index == 5, -2)), "row 7: days is -2"),
         ("days", lambda rows: rows.assign(died=0), "has an event in 'died'"),
         ("days", lambda rows: rows.assign(died=rows.died + 1), "the event died is '2'"),
         ("days", lambda rows: rows.drop(columns="died"), "needs the column 'died'"),
@@ -208,6 +219,7 @@ def test_wrong_models_and_settings_are_refused():
     assert_as_pooled(exported(fit(rounds=2)), [rows.assign(died=rows.died == "yes") for rows in tables], "days")
 
 
+@pytest.mark.in_ci("shards:1")
 @pytest.mark.parametrize("partition", ["iid", "shards:1"])
 def test_simulated_users_get_the_pooled_model_with_any_partition(partition):
     rows = cohort(0, count=600)
@@ -218,6 +230,9 @@ def test_simulated_users_get_the_pooled_model_with_any_partition(partition):
 
     assert_as_pooled(pd.read_csv("out/coefficients.csv"), [rows], "ill")
     command("replay out/recording.jsonl.gz")
+    for words, message in [("audit-privacy out", "has none"), ("users out --alone", "only the sites")]:
+        with pytest.raises(FedbusError, match=message):
+            command(words)
 
 
 def test_experiments_take_both_models():
