@@ -15,3 +15,5 @@ OWN_CODE = "code"
 """Task type of models that have no graph, because the users' own code trains and evaluates them."""
 SURVIVAL = "survival"
 """Task type of fits that rank the times until an event."""
+TASK_TYPES_OF_FITS = {"classes": "vectors", "quantity": REGRESSION, "survival": SURVIVAL}
+"""The task type that scores each kind of a fit's label."""

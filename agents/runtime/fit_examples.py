@@ -70,7 +70,7 @@ def _outputs_and_labels(
     levels = standardised_levels(manifest.model.classes, quantity)
     estimates = (label.centre + label.spread * predictors[0] - quantity.mean) / quantity.deviation
     nearest = np.searchsorted((levels[:-1] + levels[1:]) / 2, (rows.labels - quantity.mean) / quantity.deviation)
-    # ``Regression.output_slice`` explains these outputs.
+    # The task type's ``output_slice`` explains these outputs.
     outputs = -((estimates[:, None] - levels[[0, -1]]) ** 2)
     return outputs.astype(np.float32), nearest
 

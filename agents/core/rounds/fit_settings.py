@@ -36,11 +36,8 @@ def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
     if config.fit is None:
         return
     model = f"the {config.fit} model"
-    if config.protection and (config.protection.noise != 0 or config.protection.adaptive_clipping):
-        yield f"{model} needs exact sums, so it cannot have noise or clipping", "use `masked`"
     for key, is_set in {
         "`max_update_norm`": config.max_update_norm not in (None, MAX_CLIP_NORM),
-        "`protection.max_participations`": config.protection and config.protection.max_participations,
         "`sources.code`": config.code_digest,
         "`visitors.places`": config.visitors,
         "`attack`": config.attack and config.attack.kind != "label-flip",

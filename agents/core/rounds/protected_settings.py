@@ -46,7 +46,8 @@ def check_protection(config: RunConfig, *, knows_users: bool = True) -> None:
     """
     if (spec := config.protection) is None:
         return
-    for conflicts in (_needs_single_updates, _asynchronous_conflicts, *([_impossible_numbers] if knows_users else [])):
+    checks = [_inexact_sums, _needs_single_updates, _asynchronous_conflicts]
+    for conflicts in (*checks, *([_impossible_numbers] if knows_users else [])):
         for reason, hint in conflicts(config, spec):
             raise ProtectionConflictError(reason, hint=hint)
 
@@ -76,6 +77,15 @@ def with_same_noise(config: RunConfig, changes: Settings) -> RunConfig:
         return config
     kept = config.protection.model_copy(update={"noise": terms_of(config).noise, "force": True})
     return config.model_copy(update={"protection": kept})
+
+
+def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+    if config.fit is None:
+        return
+    if spec.noise != 0 or spec.adaptive_clipping:
+        yield f"the {config.fit} model needs exact sums, so it cannot have noise or clipping", "use `masked`"
+    if spec.max_participations:
+        yield f"the {config.fit} model needs everybody in every round", "omit `protection.max_participations`"
 
 
 def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:

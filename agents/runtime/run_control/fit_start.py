@@ -8,18 +8,15 @@ from pathlib import Path
 from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.study import Study, study_of
-from fedbus.agents.core.schemas.fits import FamilyName, FitName
+from fedbus.agents.core.schemas.fits import FitName
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
 from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.model_specs import VectorSpec
-from fedbus.artifacts.task_type_names import REGRESSION, SURVIVAL
+from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.data.dataset import DatasetManifest
-
-TASK_TYPES: dict[FamilyName, str] = {"classes": "vectors", "quantity": REGRESSION, "survival": SURVIVAL}
-"""The task type that scores each kind of label."""
 
 
 def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Study, Solved]:
@@ -52,7 +49,7 @@ def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManif
     )
     return FitManifest(
         name=fit.title(study),
-        kind=TASK_TYPES[study.family],
+        kind=TASK_TYPES_OF_FITS[study.family],
         model=model,
         sums=base.sums,
         trainable_count=coefficients,

@@ -11,11 +11,12 @@ from fedbus.agents.core.rounds.fit_settings import FIXED, OF_AVERAGING
 from fedbus.agents.core.schemas.fits import CONCORDANCE, FITS
 from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.run_control.fit_start import TASK_TYPES, planned_fit, write_fit
+from fedbus.agents.runtime.run_control.fit_start import planned_fit, write_fit
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.site_model import dataset_fields
+from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.sites.schema_files import read_schema
 
@@ -68,7 +69,7 @@ def with_task_type(settings: Settings, dataset: DatasetManifest) -> dict[str, An
         )
     study, _ = planned_fit(settings["fit"], dataset)
     criterion = {"best_by": _CRITERIA_AT_SITES[study.family]} if settings.get("sites") else {}
-    return {**FIXED, **criterion, **settings, "kind": TASK_TYPES[study.family]}
+    return {**FIXED, **criterion, **settings, "kind": TASK_TYPES_OF_FITS[study.family]}
 
 
 def prepare_fit_at_sites(request: RunRequest, like: Path, folder: Path) -> PreparedRun:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.labels.labels import MAX_DATA_BYTES, MAX_DROPPED, fitting
-from fedbus.agents.core.schemas import events, protection, results
+from fedbus.agents.core.schemas import events, fits, protection, results
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.real_users import DOUBTS
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LabellingSpec, RunConfig, TrainingSpec
@@ -84,7 +84,15 @@ METRICS = results.UpdateMetrics(
     train_s=LARGE,
     platform="browser",
 )
+LINE = fits.Characteristic(column=TEXT[:200], level=TEXT[:200], rows=results.LARGEST_COUNT, mean=LARGE, deviation=LARGE)
+GROUP = fits.CalibrationGroup(outcome=49, rows=results.LARGEST_COUNT, predicted=LARGE, observed=LARGE)
 FIELDS: dict[str, Any] = {
+    "fit": fits.FitProgress(sums=fits.MAX_SUMS, result=REF, begins_again=True),
+    "sums": fits.MAX_SUMS,
+    "calibration": (GROUP,) * (fits.CALIBRATION_GROUPS * fits.MAX_FIT_CLASSES),
+    "description": fits.RowsDescription(
+        rows=1, incomplete=1, lines=(LINE,) * (1 + fits.MAX_DESCRIPTION_BYTES // len(LINE.model_dump_json()))
+    ),
     "round": 1_000_000,
     "user": NAME,
     "users": MAX_SIMULATED_USERS,

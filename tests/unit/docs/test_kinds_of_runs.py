@@ -15,9 +15,11 @@ SOURCES = [
 ]
 # ``schemas.protection`` is a module's name, and ``hello.protection`` an ability of a client.
 READS_PROTECTION = r"(?<!schemas)(?<!hello)(?<!\.)\.protection\b|is_protected|isProtected"
+# The constant, the text and the class of the task type. Reports also have the plain word, as in "Cox regression".
+NAMES_REGRESSION = r"""REGRESSION|["']regression["']|Regression\b|_regression"""
 
 
-@pytest.mark.parametrize(("pattern", "most"), [(READS_PROTECTION, 25), ("(?i)regression", 4)])
+@pytest.mark.parametrize(("pattern", "most"), [(READS_PROTECTION, 25), (NAMES_REGRESSION, 4)])
 def test_few_files_know_a_kind_of_run(pattern: str, most: int) -> None:
     knowing = [str(path.relative_to(ROOT)) for path in SOURCES if re.search(pattern, path.read_text())]
     assert 0 < len(knowing) <= most, knowing

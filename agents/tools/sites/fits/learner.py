@@ -18,9 +18,10 @@ from fedbus.agents.core.fits.survival import concordance, predicted_risks
 from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import CONCORDANCE, CalibrationGroup, FitName
+from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_DESCRIPTION_BYTES, CalibrationGroup, FitName
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.fit_examples import score_sums
 from fedbus.agents.tools.sites.fits.owner import GuardedOwner
 from fedbus.agents.tools.sites.fits.reading import read_rows
@@ -54,7 +55,7 @@ class FitLearner:
         self.sizes = len(self.rows.used), len(self.rows.held_out)
         if shortage := self.rows.shortage:
             # An empty update would leave fewer sites in a masked sum than the others were promised.
-            if run.started.config.protection:
+            if contents_of(run.started).helpers:
                 raise SiteProblemError(shortage.code, shortage.message, hint=_REMEDY)
             log.warning("%s: %s sends no sums: %s; %s", run.started.run, run.site, shortage.message, _REMEDY)
 
@@ -139,9 +140,15 @@ class FitParticipant(Participant):
         measured = super().evaluate(number, model, check)
         fitted = self.learner.model_in(self.parameters(model))
         is_included = self.learner.owner.sends_sums and self.run.site not in fitted.absent
-        if not (fitted.has_converged and is_included) or self.run.started.config.protection:
+        if not (fitted.has_converged and is_included) or contents_of(self.run.started).helpers:
             return measured
-        event = measured.message.event.model_copy(update={"description": self.learner.owner.description.for_report()})
+        description = self.learner.owner.description.for_report()
+        if len(description.model_dump_json().encode()) > MAX_DESCRIPTION_BYTES:
+            log.info(
+                "%s: the report gets no column for this site, because the schema is too large", self.run.started.run
+            )
+            return measured
+        event = measured.message.event.model_copy(update={"description": description})
         return measured._replace(message=measured.message.model_copy(update={"event": event}))
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
