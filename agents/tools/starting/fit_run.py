@@ -14,7 +14,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.fit_start import planned_fit, write_fit
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
-from fedbus.agents.tools.starting.request import RunRequest
+from fedbus.agents.tools.starting.request import DEMO, RunRequest
 from fedbus.agents.tools.starting.site_model import dataset_fields
 from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
 from fedbus.data.dataset import DatasetManifest
@@ -44,10 +44,11 @@ def read_fit(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
         note(f"the {name} model does not use the training artifacts")
     for other in filter(sources.get, ("artifacts", "code", "initial", "python", "sites")):
         raise WrongUsageError(f"the {name} model cannot have `sources.{other}`", hint="leave one of them out")
-    if request.is_live and not request.knows_sites:
+    trains_on_clients = request.is_live or request.conventions == DEMO
+    if trains_on_clients and not request.knows_sites:
         raise WrongUsageError(
             f"the {name} model needs sites or a simulation, because clients and tabs do not compute sums",
-            hint="add `sites` and `sources.like`, or use fedbus simulate",
+            hint="use fedbus simulate, or fedbus run start with `sites` and `sources.like`",
         )
     if not (request.knows_sites or sources.get("data")):
         raise WrongUsageError(f"the {name} model needs a table", hint="add `sources.data=FILE`")

@@ -246,3 +246,9 @@ def test_experiments_take_both_models():
     folds = command("cross-validate --data data/users --model additive --folds 3 --central --workers 1")
     federated, central = re.findall(r"accuracy for new users: mean ([\d.]+)%", folds)
     assert float(federated) == float(central) > 60
+
+
+def test_the_demo_points_to_simulations():
+    cohort(0).to_csv("rows.csv", index=False)
+    with pytest.raises(FedbusError, match="needs sites or a simulation"):
+        command("demo --data rows.csv --model additive")
