@@ -48,7 +48,7 @@ def read_fit(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
     if trains_on_clients and not request.knows_sites:
         raise WrongUsageError(
             f"the {name} model needs sites or a simulation, because clients and tabs do not compute sums",
-            hint="use fedbus simulate, or fedbus run start with `sites` and `sources.like`",
+            hint="use fedbus simulate, or fedbus run start --sites all --like schema.json",
         )
     if not (request.knows_sites or sources.get("data")):
         raise WrongUsageError(f"the {name} model needs a table", hint="add `sources.data=FILE`")

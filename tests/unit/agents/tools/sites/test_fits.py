@@ -250,5 +250,7 @@ def test_experiments_take_both_models():
 
 def test_the_demo_points_to_simulations():
     cohort(0).to_csv("rows.csv", index=False)
-    with pytest.raises(FedbusError, match="needs sites or a simulation"):
-        command("demo --data rows.csv --model additive")
+    refused = CliRunner().invoke(app, "demo --data rows.csv --model additive")
+
+    assert refused.exit_code == 2
+    assert "needs sites or a simulation" in refused.output
