@@ -58,13 +58,14 @@ class AdditiveFit(TableFit):
         """Return the name of the model."""
         return "Additive model"
 
-    def _method(self, study: Study) -> str:
+    def _method(self, description: Description) -> str:
+        study = description.study
         reference = f" The reference class is {quoted(study.label.levels[0])}." if study.label.levels else ""
         return (
             f"Penalised {'logistic regression' if study.label.levels else 'least squares'} on the training rows, with "
             f"a linear spline of up to {MAX_KNOTS} knots for each number and a flag for its gaps.{reference} The "
-            "Fellner-Schall method chose the penalties. They shrink all effects, so the intervals are pointwise "
-            "Bayesian ones, and there are no p-values."
+            "Fellner-Schall method chose the penalties. Intervals are pointwise Bayesian credible intervals. "
+            "Penalised estimates have no p-values."
         )
 
     def _terms(self, description: Description) -> list[Term]:

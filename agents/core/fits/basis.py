@@ -61,7 +61,7 @@ class Curve(Frozen):
     """A line through one coefficient at each knot. It is flat beyond the outer knots.
 
     Attributes:
-        median: the index of the knot that stands in for a gap, and with which a report compares.
+        median: the index of the knot nearest to the median. It fills gaps, and is the reference in reports.
         has_flag: whether a last column marks the gaps.
         skipped: the indices of knots that an owner passes over, because too few of its rows are near them.
     """

@@ -148,6 +148,11 @@ class Description:
         """The tally of the label."""
         return self.tallies[len(self.study.inputs)]
 
+    @property
+    def events(self) -> int:
+        """The number of events in a study of survival times."""
+        return round(self.tallies[len(self.study.inputs) + 1].total)
+
     def for_report(self) -> RowsDescription:
         """Return the table that a paper begins with."""
         tallies = (*self.tallies[len(self.inputs) :], *self.inputs)

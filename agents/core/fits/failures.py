@@ -41,12 +41,12 @@ def check_size(study: Study, coefficients: int) -> None:
 
 
 def check_rows(description: Description) -> None:
-    """Raise FitFailedError if there are no rows, or if their labels leave nothing to learn."""
+    """Raise FitFailedError if there are no rows, no events, or only one value of the label."""
     label = description.label
     event = description.study.event
     if description.totals.rows <= 0:
         raise too_few_rows(description, "no rows are left")
-    if event and not description.tallies[-1].total:
+    if event and not description.events:
         raise FitFailedError(f"no row has an event; write 1 or yes in {quoted(event.name)} where it has happened")
     if label.is_constant:
         same = f"the label {quoted(label.variable.name)} is the same in all rows"
@@ -56,7 +56,7 @@ def check_rows(description: Description) -> None:
 
 
 def too_few_rows(description: Description, problem: str) -> FitFailedError:
-    """Return an error that says where the rows were lost."""
+    """Return an error that counts the incomplete rows and the sites without sums."""
     parts = [problem]
     if description.totals.incomplete:
         parts.append(f"the fit leaves out {gaps_in_words(description)}")

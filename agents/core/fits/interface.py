@@ -56,7 +56,7 @@ class Fit(Protocol[Examples]):
         """Return what an owner answers to a model."""
 
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
-        """Return the next model, with the same bits on every processor. Raise FitFailedError if there is none.
+        """Return the next model, with the same bits on every processor. Raise FitFailedError if the fit fails.
 
         Args:
             total: the sum of the owners' answers to ``model``.

@@ -13,7 +13,7 @@ from fedbus.agents.core.fits.model import Origin, TableModel
 from fedbus.agents.core.fits.newton import Step
 from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.table_fit import TableFit
-from fedbus.data.wording import quoted
+from fedbus.data.wording import count_of, quoted
 
 _SMALL_GAIN = 1e-6
 """With a smaller gain, the last step moves no estimate by a thousandth of its standard error."""
@@ -40,12 +40,14 @@ class LinearFit(TableFit):
         titles = {"classes": "Logistic regression", "quantity": "Linear regression", "survival": "Cox regression"}
         return titles[study.family]
 
-    def _method(self, study: Study) -> str:
+    def _method(self, description: Description) -> str:
+        study = description.study
         if study.family == "quantity":
             return "Ordinary least squares on all complete rows. Intervals and p-values use Student's t distribution."
         tests = "Intervals and p-values come from Wald tests."
         if study.family == "survival":
-            return f"Proportional hazards on all complete rows, stratified by site, with Efron's ties. {tests}"
+            events = f"The rows have {count_of(description.events, 'event')}."
+            return f"Proportional hazards on all complete rows, stratified by site, with Efron's ties. {tests} {events}"
         reference = f"The reference class is {quoted(study.label.levels[0])}."
         return f"Maximum likelihood on all complete rows, without a penalty. {reference} {tests}"
 

@@ -100,5 +100,5 @@ class TableModel(Frozen):
 
 @lru_cache(maxsize=2)
 def read_model(content: bytes) -> TableModel:
-    """Return the model in an object. Raise ValidationError if it is none."""
+    """Parse a model's JSON. Raise ValidationError if it is invalid."""
     return TableModel.model_validate_json(content)

@@ -21,7 +21,7 @@ class Step(NamedTuple):
     """A full step.
 
     Attributes:
-        change: what it adds to the coefficients.
+        change: the new coefficients minus the old ones.
         gradient, hessian: those of the penalised log-likelihood.
         covariance: the inverse of that Hessian.
         deviance: the deviance that the quadratic approximation expects after the step.

@@ -19,7 +19,7 @@ _FOR_EXACT_ESTIMATES = (
 
 
 def notes_on(model: TableModel, description: Description) -> Iterator[str]:
-    """Yield a sentence for each reason. There is none if the result is that of all rows."""
+    """Yield a note for each way in which the result differs from a fit of all pooled rows."""
     assert model.basis is not None
     totals = description.totals
     if totals.incomplete:
@@ -36,7 +36,7 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
 
 
 def _empty_categories(description: Description) -> Iterator[str]:
-    """Yield the categories of the schema that have no rows. The last level is "other", which nobody has listed."""
+    """Yield the categories of the schema that have no rows, except "other"."""
     for tally in description.inputs:
         for level, count in zip(tally.variable.levels[:-1], tally.counts, strict=False):
             if not count:
@@ -80,10 +80,3 @@ def predicted_in_words(study: Study) -> str:
     if study.event:
         return f"risk of {study.event.name} until {study.label.name} = {horizon_of(study):g}"
     return f"probability of {study.label.name}" if study.label.levels else study.label.name
-
-
-def events_in_words(description: Description) -> str:
-    """Return a blank and a sentence with the number of events, or an empty text if the label is no survival time."""
-    if description.study.event is None:
-        return ""
-    return f" The rows have {count_of(round(description.tallies[-1].total), 'event')}."

@@ -19,7 +19,7 @@ from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.model import Origin, TableModel, read_model
 from fedbus.agents.core.fits.newton import Step, newton_step
-from fedbus.agents.core.fits.notes import events_in_words, notes_on, predicted_in_words
+from fedbus.agents.core.fits.notes import notes_on, predicted_in_words
 from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.fits.threads import one_thread
@@ -53,7 +53,7 @@ class TableFit(Fit[Owner]):
         """Return the name of the model, such as "Logistic regression"."""
 
     @abstractmethod
-    def _method(self, study: Study) -> str:
+    def _method(self, description: Description) -> str:
         """Return sentences on how the estimates and their intervals are computed."""
 
     @abstractmethod
@@ -188,7 +188,7 @@ class TableFit(Fit[Owner]):
         study = model.study
         result = FitResult(
             title=f"{self.title(study)} of {study.label.name}",
-            method=self._method(study) + events_in_words(description),
+            method=self._method(description),
             family=study.family,
             classes=study.label.levels,
             ratio=family_of(study).ratio,

@@ -10,7 +10,6 @@ from numpy.typing import NDArray
 from pydantic import ValidationError
 
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL, UNIT, FitFailedError, Integers
-from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateSizeError, encoded_size
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.rounds.round_sum import RoundSum
@@ -46,7 +45,10 @@ class FitSum(RoundSum):
             self.added[pending.sequence] = None
 
     def solve(self, parent: Buffer, helper_sums: Sequence[Buffer]) -> AggregatedModel:
-        """Return the next model. Raise FitFailedError if there is none, and UnusableSumError for wrong masks."""
+        """Return the next model. Raise FitFailedError if the fit fails, or UnusableSumError for wrong masks."""
+        # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
+        from fedbus.agents.core.fits.registry import fit_named
+
         assert self._config.fit is not None
         total = self._integers(helper_sums) / UNIT
         absent = sorted(set(self._config.sites) - self._state.counted.keys())

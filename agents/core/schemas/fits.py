@@ -26,7 +26,7 @@ MAX_ATTEMPTS = 4
 """Most times that a fit begins. It begins again whenever a site leaves, returns or changes its rows."""
 MAX_FIT_ROUNDS = 1 + MAX_ATTEMPTS * MAX_STEPS
 """The setting ``rounds`` of a fit, which has ended by then. Its first round only describes the rows."""
-MAX_DESCRIPTION_BYTES = 300_000
+MAX_ROWS_DESCRIPTION_BYTES = 300_000
 """Largest description of its own rows that a site adds to an event, which has at most 320 KiB."""
 CALIBRATION_GROUPS = 10
 """Most groups in the calibration of one class. Papers usually show tenths."""

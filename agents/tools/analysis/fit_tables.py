@@ -70,7 +70,8 @@ def _ratios(effect: Effect, step: float = 1.0) -> list[float]:
 
 def effects_table(result: FitResult) -> TextTable:
     """Return the effects that have a test. Those of an additive model need its curves, which only the report draws."""
-    tested = [effect for effect in result.effects if effect.p_value is not None and effect.kind != "intercept"]
+    of_columns = [effect for effect in result.effects if effect.kind != "intercept"]
+    tested = [effect for effect in of_columns if effect.p_value is not None]
     has_outcomes = len(result.classes) > 2
     rows = []
     for effect in tested[:_SHOWN_EFFECTS]:

@@ -202,7 +202,8 @@ def _fit_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     unused = {"best", "best_by", "strategy", "training", "class means", summary.has.metric.name}
     rows["models"] = str(summary.models)
     rows["scores"] = measures_text(summary.score) if summary.score else "none"
-    return {name: value for name, value in rows.items() if name not in unused and not name.startswith("training.")}
+    unused |= {name for name in rows if name.startswith("training.")}
+    return {name: value for name, value in rows.items() if name not in unused}
 
 
 async def _visitor_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:

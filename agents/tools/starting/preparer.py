@@ -108,7 +108,7 @@ class RunPreparer:
         conventions = request.conventions
         if settings.get("fit"):
             data = sources_in(settings.get("sources", {}), request.folder).users
-            settings = with_task_type(settings, load_dataset(data, verify=False).manifest)
+            settings = with_task_type(settings, manifest_in(data))
         elif conventions.always_recommends or request.source("model"):
             settings = self._recommend(replace(request, settings=settings))
         resolve = resolve_choices if conventions.stores_defaults else resolve_settings

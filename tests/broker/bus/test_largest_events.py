@@ -91,7 +91,7 @@ FIELDS: dict[str, Any] = {
     "sums": fits.MAX_SUMS,
     "calibration": (GROUP,) * (fits.CALIBRATION_GROUPS * fits.MAX_FIT_CLASSES),
     "description": fits.RowsDescription(
-        rows=1, incomplete=1, lines=(LINE,) * (1 + fits.MAX_DESCRIPTION_BYTES // len(LINE.model_dump_json()))
+        rows=1, incomplete=1, lines=(LINE,) * (1 + fits.MAX_ROWS_DESCRIPTION_BYTES // len(LINE.model_dump_json()))
     ),
     "round": 1_000_000,
     "user": NAME,

@@ -18,7 +18,7 @@ from fedbus.agents.core.fits.survival import concordance, predicted_risks
 from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_DESCRIPTION_BYTES, CalibrationGroup, FitName
+from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_ROWS_DESCRIPTION_BYTES, CalibrationGroup, FitName
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.contents import contents_of
@@ -49,6 +49,7 @@ class FitLearner:
         self._min_count = setup.min_count
         self._fit = fit_named(name)
         self._study = study_of(run.dataset.table, run.dataset.scaling)
+        # This refuses a study beyond the limits before the site reads its table.
         self._fit.start(self._study)
         self.rows = guarded_rows(*read_rows(setup, run, self._study), self._fit, setup.min_count)
         self.owner = GuardedOwner(self.rows, run, setup.min_count, has_grids=self._fit.has_curves)
@@ -70,8 +71,13 @@ class FitLearner:
             raise SiteProblemError("failed", "the model does not belong to the run's schema")
         return model
 
+    def is_included_in(self, model: TableModel) -> bool:
+        """Return whether the site's sums went into a model."""
+        return self.owner.sends_sums and self._run.site not in model.absent
+
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
         """Return the site's sums for a model."""
+        # This refuses a model of another study.
         self.model_in(parameters)
         try:
             sums = as_integers(self._fit.sums(self.owner, parameters.tobytes()), self._run.started.config.users)
@@ -88,8 +94,7 @@ class FitLearner:
         rows = self.rows.held_out
         if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
             rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
-        is_included = self.owner.sends_sums and self._run.site not in model.absent
-        if self._fit.is_for_estimates and is_included and model.basis and model.origin:
+        if self._fit.is_for_estimates and self.is_included_in(model) and model.basis and model.origin:
             sent, _ = self.owner.step(model.basis, model.origin.coefficients)
             model = without_held_out(model, self.rows.training, rows, sent)
         sums = self.sums_of(model, rows)
@@ -139,11 +144,11 @@ class FitParticipant(Participant):
         """Measure the model of a round. With the last one, repeat the description of the rows unless masks hid it."""
         measured = super().evaluate(number, model, check)
         fitted = self.learner.model_in(self.parameters(model))
-        is_included = self.learner.owner.sends_sums and self.run.site not in fitted.absent
-        if not (fitted.has_converged and is_included) or contents_of(self.run.started).helpers:
+        is_in_result = fitted.has_converged and self.learner.is_included_in(fitted)
+        if not is_in_result or contents_of(self.run.started).helpers:
             return measured
         description = self.learner.owner.description.for_report()
-        if len(description.model_dump_json().encode()) > MAX_DESCRIPTION_BYTES:
+        if len(description.model_dump_json().encode()) > MAX_ROWS_DESCRIPTION_BYTES:
             log.info(
                 "%s: the report gets no column for this site, because the schema is too large", self.run.started.run
             )
