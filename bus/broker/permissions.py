@@ -9,6 +9,7 @@
 - Only ``cli``, the operator, may create or change streams and request retries of dead letters.
 - The operator and edge sites may record for any consumer that it handled a dead letter. Other roles may do so only for
   their own consumer.
+- Only the operator reads the audit trail. A gateway adds to it only what it has served or refused.
 - Only ``gc`` may delete objects. No role may request that a stream or any other message is deleted.
 
 The inboxes for replies have a separate prefix for each role (``inbox_prefix``). A role that could subscribe to
@@ -25,6 +26,7 @@ from fedbus.bus.broker.leaf import map_to_hub_domain
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.broker.topology import BUCKET, DELETION_STREAM, DLQ_STREAM, OBJECT_STREAM, TOKEN_STREAM
 from fedbus.bus.errors import BrokerOutdatedError, NoWordsError
+from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, GATEWAY_ACTIONS, audit_filter
 from fedbus.bus.schemas.payload import GATEWAY, GC, OPERATOR, SITE, live_messages, messages_of, roles
 from fedbus.bus.schemas.subjects import (
     ALL_DELETIONS,
@@ -89,6 +91,8 @@ _TOKEN_READING = (
 _OPERATOR_SUBJECTS = (
     ALL_TOKENS,
     *_TOKEN_READING,
+    ALL_AUDIT_ENTRIES,
+    f"{_API}.STREAM.MSG.GET.{AUDIT_STREAM}",
     *(f"{_API}.STREAM.{verb}.*" for verb in ("CREATE", "UPDATE")),
     *_INSPECTION,
     *_BACKUP,
@@ -106,7 +110,7 @@ def writable_subjects(role: str) -> list[str]:
     """Return the subjects, with wildcards, that ``role`` may publish on, except those in ``denied_subjects``."""
     subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_own_consumers(role), f"$O.{BUCKET}.C.{role}.>"]
     if role == GATEWAY:
-        subjects += _TOKEN_READING
+        subjects += [*_TOKEN_READING, *map(audit_filter, GATEWAY_ACTIONS)]
     if role == OPERATOR:
         subjects += _OPERATOR_SUBJECTS
     if role == GC:

@@ -35,8 +35,8 @@ Upgrades = Mapping[int, Callable[[dict[str, Any]], dict[str, Any]]]
 It raises ``ValueError`` with the reason if it cannot. A format needs no function if the next one stores the event in
 the same form."""
 _NOUN_VERB = re.compile(r"[a-z_]+\.[a-z_]+")
-_NOUN = re.compile(r"(?!(?:ev|dlq|token|deleted)$)[a-z_]+")
-"""Any word except those that begin the subjects of events, dead letters, join tokens and deletions."""
+_NOUN = re.compile(r"(?!(?:ev|dlq|token|deleted|audit)$)[a-z_]+")
+"""Any word except those that begin the subjects of events, dead letters, join tokens, deletions and audit entries."""
 _NAME = get_args(Name)[1]
 """The constraint that identifies a field of type ``Name``."""
 

@@ -9,6 +9,7 @@
 - ``dlq.newest.<noun-verb>``: the newest dead letters from a flood of malformed messages.
 - ``token.<id>``: records of join tokens.
 - ``deleted.<upload>``: why the chunks of an upload to the object store were deleted.
+- ``audit.<action>.…``: the audit trail (``fedbus.bus.schemas.audit``).
 """
 
 from __future__ import annotations

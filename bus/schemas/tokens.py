@@ -24,8 +24,9 @@ COMMAND_NOTE = "fedbus clients"
 
 Role = Literal["watch", "train", "admin"]
 """Roles of join tokens at the gateway. They are independent of the roles that log in to the broker."""
-TokenRole = Literal[Role, "help", "site"]
-"""``help`` is for a helper of protected runs, ``site`` for an invited site. Both stand outside the order of roles."""
+TokenRole = Literal[Role, "help", "site", "research"]
+"""``help`` is for a helper of protected runs, ``site`` for an invited site, and ``research`` for a person who starts
+runs at sites. These stand outside the order of roles."""
 ROLES_FOR_ONE_RUN: tuple[Role, ...] = ("watch", "train")
 TokenId = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{12}$")]
 
@@ -52,6 +53,7 @@ class TokenRecord(Frozen):
     role: TokenRole
     helper: Name | None = optional(None, "only with the role help: the name of the helper that may use the token")
     site: SiteName | None = optional(None, "only with the role site: the name of the site that may use the token")
+    researcher: Name | None = optional(None, "only with the role research: the person who owns the token's runs")
     run: Name | None = optional(None, "only with the roles watch and train: the only run that the token opens")
     sha256: Sha256 = Field(description="hash of the whole token; the token is random, so a slow hash is not needed")
     note: str = Field(default="", max_length=100)
@@ -66,6 +68,8 @@ class TokenRecord(Frozen):
             raise ValueError("a token has the name of a helper exactly if its role is help")
         if (self.role == "site") != (self.site is not None):
             raise ValueError("a token has the name of a site exactly if its role is site")
+        if (self.role == "research") != (self.researcher is not None):
+            raise ValueError("a token has the name of a researcher exactly if its role is research")
         return self
 
     @model_validator(mode="after")
@@ -78,6 +82,13 @@ class TokenRecord(Frozen):
     def is_of_command(self) -> bool:
         """Whether a command created this token for itself, rather than an operator for clients."""
         return self.role == "admin" and self.note == COMMAND_NOTE
+
+    @property
+    def holder(self) -> str:
+        """Whom the token is for, in words."""
+        names = {"site": self.site, "helper": self.helper, "researcher": self.researcher}
+        named = (f"the {kind} {name}" for kind, name in names.items() if name)
+        return next(named, f"somebody with the role {self.role}")
 
     def ended(self, now: datetime) -> str | None:
         """Return why the token is no longer valid, or ``None`` if it is."""
@@ -93,6 +104,7 @@ def new_token(
     *,
     helper: str | None = None,
     site: str | None = None,
+    researcher: str | None = None,
     run: str | None = None,
     note: str = "",
     limits: TokenLimits | None = None,
@@ -110,6 +122,7 @@ def new_token(
         role=role,
         helper=helper,
         site=site,
+        researcher=researcher,
         run=run,
         sha256=digest_of(token),
         note=note,

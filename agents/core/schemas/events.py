@@ -44,6 +44,7 @@ from fedbus.agents.core.schemas.results import (
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, CriterionText, RunConfig
 from fedbus.agents.core.schemas.run_dataset import Findings, PartitionName, RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles, TaskSpec
+from fedbus.bus.schemas.audit import Person
 from fedbus.bus.schemas.payload import (
     BULK,
     EVERY_ROLE,
@@ -145,6 +146,8 @@ class RunStarted(Payload):
     )
     findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
     fit: FitProgress | None = optional(None, "only in fits, whose models are JSON objects: what round 1 needs")
+    by: Person = optional("", "only in live runs at sites: who started the run; empty if unknown")
+    owner: Name | None = optional(None, "the researcher whose tokens open the run, if a researcher started it")
 
     @property
     def statistics(self) -> int:
@@ -622,6 +625,7 @@ class RunFinished(Payload):
     reason: ShortText = Field(default="", description="the reason as a sentence, if there is one")
     rounds: int = Field(ge=0, description="number of rounds that have a model")
     final_model: Ref | None = Field(default=None, description="newest model of the run, if it is known")
+    by: Person = optional("", "only in live runs at sites: who cancelled the run; empty if unknown")
 
 
 class OpenRunsCheckpoint(Payload):

@@ -154,6 +154,8 @@ FIELDS: dict[str, Any] = {
     "epochs": 100,
     "state": REF,
     "holder": NAME,
+    "by": TEXT[:64],
+    "owner": NAME,
     "base_halves": results.Halves(selection=SCORE, report=SCORE),
     "updated_halves": results.Halves(selection=SCORE, report=SCORE),
     "helper": NAME,

@@ -1,0 +1,95 @@
+"""Note revocations, withdrawals and deletions outside the broker's store, and find those that a restore has undone.
+
+A restored store cannot know what happened after its backup. So the notes are in the operator's home folder. Each has an
+*anchor*: a random ID that only the right broker has. One file thus serves all brokers of an operator.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+from datetime import UTC, datetime
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.bus.broker.audit import AuditTrail
+from fedbus.bus.client import Bus
+from fedbus.bus.schemas.audit import AuditEntry
+from fedbus.bus.schemas.subjects import filter_of
+from fedbus.bus.schemas.tokens import TokenRecord
+from fedbus.bus.schemas.values import Frozen
+
+log = logging.getLogger(__name__)
+
+
+class Removal(Frozen):
+    """A note. Its anchor is the ID of the revoked token, of the site's first token, or of the run's first event."""
+
+    entry: AuditEntry
+    anchor: str
+
+
+def removals_file() -> Path:
+    """Return the file with the notes."""
+    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return Path(state) / "fedbus" / "removals.jsonl"
+
+
+def note_removal(removal: Removal) -> None:
+    """Append a note. Only warn if that fails, because the removal itself matters more."""
+    path = removals_file()
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        with path.open("ab") as file:
+            # The line break comes first, in case a crash has cut off the note before.
+            file.write(b"\n" + removal.model_dump_json().encode())
+            file.flush()
+            os.fsync(file.fileno())
+    except OSError as error:
+        log.warning("cannot write %s (%s); remember to repeat this command after a restore", path, error.strerror)
+
+
+async def restore_warning(bus: Bus) -> str:
+    """Return lines with the commands that the operator has to repeat, or an empty text if there are none."""
+    if not (removals := _noted()):
+        return ""
+    tokens = {record.id: record for record in await bus.tokens.all()}
+    undone = {command: it.entry for it in removals if (command := await _to_repeat(bus, it, tokens))}
+    if not undone:
+        return ""
+    lines = [f"  {command}    # first done {entry.time:%Y-%m-%d %H:%M} UTC" for command, entry in undone.items()]
+    return "\n".join(["warning: a restore from a backup has undone these commands. Repeat them:", *lines])
+
+
+def _noted() -> list[Removal]:
+    removals = []
+    with contextlib.suppress(OSError):
+        for line in removals_file().read_bytes().splitlines():
+            with contextlib.suppress(ValidationError):
+                removals.append(Removal.model_validate_json(line))
+    return removals
+
+
+async def _to_repeat(bus: Bus, removal: Removal, tokens: dict[str, TokenRecord]) -> str:
+    """Return the command that repeats a removal. It is empty if the removal holds, or concerns another broker."""
+    entry = removal.entry
+    if entry.run is not None:
+        start = await bus.find(filter_of(RunStarted, run=entry.run))
+        is_back = start is not None and start.event.id == removal.anchor
+        return f"fedbus run delete {entry.run}" if is_back and not await _is_recorded(bus, entry) else ""
+    if (token := tokens.get(removal.anchor)) is None:
+        return ""
+    if entry.action == "withdrew":
+        return "" if await _is_recorded(bus, entry) else f"fedbus site withdraw {token.site}"
+    if token.ended(datetime.now(UTC)):
+        return ""
+    return f"fedbus site revoke {token.site}" if token.site else f"fedbus token revoke {token.id}"
+
+
+async def _is_recorded(bus: Bus, entry: AuditEntry) -> bool:
+    """Return whether the audit trail has this entry, or a later one that repeats it."""
+    recorded = await AuditTrail(bus.connection).entries(entry.action)
+    return any((it.run, it.sites) == (entry.run, entry.sites) and it.time >= entry.time for it in recorded)

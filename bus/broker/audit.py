@@ -1,0 +1,47 @@
+"""Store and read the audit trail. It has its own stream, so that it outlasts the runs that it names."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+
+from pydantic import ValidationError
+
+from fedbus.bus.broker.connection import BrokerConnection
+from fedbus.bus.broker.direct_get import REPLY_HEADER, read_at_leader
+from fedbus.bus.errors import BrokerOutdatedError
+from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, Action, AuditEntry, audit_filter
+
+log = logging.getLogger(__name__)
+
+
+class AuditTrail:
+    """The stored entries. The operator reads and adds them, and a gateway adds those of ``GATEWAY_ACTIONS``."""
+
+    def __init__(self, connection: BrokerConnection) -> None:
+        self._connection = connection
+        self._denied_at: int | None = None
+
+    async def add(self, entry: AuditEntry) -> None:
+        """Store an entry. With the permissions of an earlier version, only warn, so that such a broker still works."""
+        connection = self._connection
+        # A denial takes seconds. New permissions come with a restart of the broker, which ends the connection.
+        if self._denied_at == connection.losses:
+            return
+        body = entry.model_dump_json(exclude_defaults=True).encode()
+        try:
+            await connection.persist(lambda: connection.js.publish(entry.subject, body, stream=AUDIT_STREAM))
+        except BrokerOutdatedError as error:
+            self._denied_at = connection.losses
+            log.warning("the audit trail gets no entries: %s (%s)", error.message, error.hint)
+
+    async def entries(self, action: Action | None = None) -> list[AuditEntry]:
+        """Return all entries, or those of one action. Skip replies of the broker, as ``TokenStore.all`` does."""
+        subject = audit_filter(action) if action else ALL_AUDIT_ENTRIES
+        entries: dict[str, AuditEntry] = {}
+        async for message in read_at_leader(self._connection, AUDIT_STREAM, subject, start=1):
+            with contextlib.suppress(ValidationError):
+                entry = AuditEntry.model_validate_json(message.data)
+                if entry.subject == message.subject and REPLY_HEADER not in message.headers:
+                    entries.setdefault(entry.id, entry)
+        return list(entries.values())
