@@ -6,10 +6,11 @@ import asyncio
 import contextlib
 import logging
 import time
+from collections import Counter
 from datetime import UTC, datetime
 
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
-from fedbus.agents.core.schemas.real_users import MAX_SITES, Problem, SiteState
+from fedbus.agents.core.schemas.real_users import MAX_SITES, Problem, SiteState, SiteStatus
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.tasks import background
@@ -25,11 +26,13 @@ class SitePresence:
 
     Attributes:
         summaries: the newest summary of each site. A site sends it again to a gateway that has restarted.
+        statuses: the same for what each site says about itself.
     """
 
     def __init__(self, driver: CoreDriver) -> None:
         self._driver, self._bus = driver, driver.bus
         self.summaries: dict[str, Ref] = {}
+        self.statuses: dict[str, SiteStatus] = {}
         self._seen_at: dict[str, float] = {}
         self._heard_at = self._listening_since = time.monotonic()
 
@@ -38,12 +41,22 @@ class SitePresence:
         recent = time.monotonic() - RECENT_S
         return self._states(self._here() | {site for site, at in self._seen_at.items() if at > recent})
 
+    def status_of(self, site: str) -> SiteStatus:
+        """Return the newest status of a site. One that has sent none withholds nothing."""
+        return self.statuses.get(site) or SiteStatus()
+
     def _states(self, connected: set[str]) -> list[SiteState]:
+        runs = self._driver.runs.attendance.values()
+        answers = Counter(answer for run in runs for answer in run.problems.items())
         return [
             SiteState(
                 site=site,
                 state="revoked" if not is_valid else "connected" if site in connected else "away",
                 summary=self.summaries.get(site),
+                withheld=self.status_of(site).withheld,
+                budget=self.status_of(site).budget,
+                undecided=answers[site, "undecided"],
+                declined=answers[site, "declined"],
             )
             for site, is_valid in self._invited().items()
         ]
@@ -84,6 +97,8 @@ class SitePresence:
                 for each in report.sites:
                     if each.state == "connected":
                         self._seen_at[each.site] = now
+                        if each.site not in here:
+                            self.statuses[each.site] = each.status
                         if each.summary and each.site not in here:
                             self.summaries[each.site] = each.summary
 
@@ -94,7 +109,8 @@ class SitePresence:
         return "away" if away_s >= max(deadline_s, RECENT_S) and site not in self._here() else None
 
     async def _excuse(self) -> None:
-        for event in [each for run in self._driver.runs.attendance.values() for each in run.excuses(self._why_absent)]:
+        runs = self._driver.runs.attendance.values()
+        for event in [each for run in runs for each in run.excuses(self._why_absent, time.monotonic())]:
             try:
                 # After a conflict, the site's own answer counts, or the excuse of another gateway.
                 with contextlib.suppress(ConflictingEventError):

@@ -26,7 +26,7 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS
-from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES, SiteRuns
+from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES, SiteRuns, SiteStatus
 from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.helpers import error_response, when_changed
@@ -83,7 +83,8 @@ class SitePaths:
         def listed() -> SiteRuns:
             summary, runs = self._presence.summaries.get(site), self._driver.runs.with_site(site)
             digest = summary.sha256 if summary else None
-            return SiteRuns(site=site, runs=runs[:MAX_LISTED_RUNS], summary=digest, revision=REVISION)
+            status = self._presence.status_of(site)
+            return SiteRuns(site=site, runs=runs[:MAX_LISTED_RUNS], summary=digest, status=status, revision=REVISION)
 
         return await when_changed(request, listed, self._driver, self._stop)
 
@@ -96,6 +97,11 @@ class SitePaths:
                 raise InvalidRequestError(f"a site sends {MAX_SUMMARIES} summaries at most, until the gateway restarts")
             self._summaries[site] += 1
             self._presence.summaries[site] = await self._bus.objects.put(content, media_type=JSON_TYPE)
+        return PlainTextResponse("stored\n", 201)
+
+    async def status(self, request: Request) -> Response:
+        """Keep what the site says about itself."""
+        self._presence.statuses[request.scope[GRANT].site] = await read_body(request, SiteStatus)
         return PlainTextResponse("stored\n", 201)
 
     async def joined(self, request: Request) -> Response:

@@ -3,6 +3,7 @@
 Rounds and evaluations of real users have no deadline, because nobody else can do their work. The gateway *excuses* a
 site instead: it abandons the site's task, or answers for it that there are no scores. It does so only if the other
 sites have reached the quorum, and the site is revoked, has reported a problem, or has been away for the run's deadline.
+A site that has yet to decide, or that holds back its data, gets as much time as one that is away.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from fedbus.bus.schemas.payload import Payload
 
 WhyAbsent = Callable[[str, float], Problem | None]
 """Returns whether a site is revoked, or has been away for so many seconds."""
+_AWAITED_PROBLEMS: tuple[Problem, ...] = ("undecided", "held_back")
 
 
 @dataclass
@@ -41,11 +43,12 @@ class _Awaited:
 
 
 class Attendance:
-    """What the sites of one open run still owe."""
+    """What the sites of one open run still owe. ``problems`` has the latest answer of each."""
 
     def __init__(self, started: RunStarted) -> None:
         self._run, self._config = started.run, started.config
-        self._problems: dict[str, Problem | None] = {}
+        self.problems: dict[str, Problem | None] = {}
+        self._waiting_since: dict[str, float] = {}
         self._plan: RoundPlanned | None = None
         self._updates = _Awaited(0)
         self._scores: dict[tuple[int, str], _Awaited] = {}
@@ -60,7 +63,9 @@ class Attendance:
         """Apply the run's next event."""
         match data:
             case UserJoined():
-                self._problems[data.user] = data.problem
+                self.problems[data.user] = data.problem
+                if data.problem is None:
+                    self._waiting_since.pop(data.user, None)
             case RoundPlanned():
                 self._plan, self._updates = data, _Awaited(data.quorum)
             case TaskAssigned() if data.user in self._config.sites:
@@ -76,12 +81,20 @@ class Attendance:
                 if not awaited.sites:
                     del self._scores[data.round, data.model]
 
-    def excuses(self, why_absent: WhyAbsent) -> Iterator[UpdateRejected | UserEvaluated]:
-        """Yield the events to publish now, in this order."""
+    def excuses(self, why_absent: WhyAbsent, now: float = 0.0) -> Iterator[UpdateRejected | UserEvaluated]:
+        """Yield the events to publish now, in this order. ``now`` is in seconds, on any steady clock."""
+        for site, problem in self.problems.items():
+            if problem in _AWAITED_PROBLEMS:
+                self._waiting_since.setdefault(site, now)
+
+        def own_reason(site: str, deadline_s: float) -> Problem | None:
+            problem = self.problems.get(site)
+            has_time = problem in _AWAITED_PROBLEMS and now - self._waiting_since[site] < deadline_s
+            return None if has_time else problem
 
         def excused(awaited: _Awaited, deadline_s: float) -> Iterator[tuple[str, Problem]]:
             for site in sorted(awaited.sites) if awaited.needed <= 0 else ():
-                if problem := self._problems.get(site) or why_absent(site, deadline_s):
+                if problem := own_reason(site, deadline_s) or why_absent(site, deadline_s):
                     yield site, problem
 
         for (number, model), awaited in self._scores.items():

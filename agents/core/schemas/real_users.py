@@ -5,7 +5,7 @@ A real user explains a problem only with a code from this module, because the te
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, Self
+from typing import Annotated, Literal, Self, get_args
 
 from pydantic import FailFast, Field, StringConstraints, model_validator
 
@@ -32,6 +32,9 @@ BinPart = tuple[Count, Count, Annotated[int, Field(ge=2, lt=2 << MAX_HALVINGS)],
 TRAINING_PREFIX = "train_"
 """Marks a metric of the training whose name would otherwise stand for a score on held-out examples."""
 
+Waiting = Literal["undecided", "declined", "held_back"]
+WAITING: tuple[Waiting, ...] = get_args(Waiting)
+"""The problems that a site's operator can end at any moment. They never make a run fail."""
 Problem = Literal[
     "missing_column",
     "unreadable_column",
@@ -59,6 +62,12 @@ Problem = Literal[
     "few_cases",
     "many_steps",
     "refused_step",
+    "needs_noise",
+    "no_budget",
+    "own_noise",
+    "last_only",
+    "unapproved",
+    Waiting,
 ]
 PROBLEMS: dict[Problem, str] = {
     "missing_column": "it lacks or withholds a column",
@@ -87,8 +96,22 @@ PROBLEMS: dict[Problem, str] = {
     "few_cases": "it has fewer events, or rows of a class, than its --min-count",
     "many_steps": "it has answered as many steps as its rules allow",
     "refused_step": "its rules have refused a step that would rest on too few of its rows",
+    "needs_noise": "it has a privacy budget, and the run is not one that its noise can protect",
+    "no_budget": "the run needs more of its privacy budget than is left",
+    "own_noise": "it has not agreed to share its noise in this way",
+    "last_only": "it scores only the last model, to save its privacy budget",
+    "unapproved": "it was asked for something else than it has approved",
+    "undecided": "it has yet to approve or refuse the study",
+    "declined": "it has refused the study",
+    "held_back": "it holds back data that have changed",
 }
 """Why a real user does not train, or sends no scores. Each sentence follows the user's name and a colon."""
+WITHHELD: dict[Waiting, str] = {
+    "undecided": "awaits the site's approval",
+    "declined": "is refused by the site",
+    "held_back": "is held back, because the data have changed",
+}
+"""Why a site does not send the summary of its present data. Each text follows "the summary"."""
 Doubt = Literal[
     "changed_data", "no_full_class", "persons", "copies", "time", "leak", "other_finding", "few_rows", "few_cases"
 ]
@@ -143,12 +166,51 @@ class UserSums(Frozen):
     calibration: Calibration = optional((), "only for the last model of a fit: groups of its held-out rows")
 
 
+class SiteBudget(Frozen):
+    """The privacy budget that a site has for each of its rows, as the site states it."""
+
+    epsilon: float = Field(gt=0, allow_inf_nan=False, description="the site's whole budget")
+    left: float = Field(ge=0, allow_inf_nan=False, description="largest ε that a further study can have")
+    rows: Count | None = Field(default=None, description="its number of rows, with noise")
+    shares_noise: bool = Field(default=False, description="whether it agrees to share its noise under masks")
+
+
+class SiteStatus(Frozen):
+    """What a site says about itself, apart from any run. It is the body of ``POST /site/status``."""
+
+    withheld: Waiting | None = optional(None, "why it does not send the summary of its present data")
+    budget: SiteBudget | None = optional(None, "only if it has a privacy budget")
+
+
 class SiteState(Frozen):
     """What the gateways know about an invited site. ``GET /sites`` lists these."""
 
     site: Name = Field(description="name of the site")
     state: Literal["connected", "away", "revoked"] = Field(description="revoked: it has no valid token")
     summary: Ref | None = Field(default=None, description="JSON object: the counts and sums of its data")
+    withheld: Waiting | None = optional(None, "why it does not send the summary of its present data")
+    budget: SiteBudget | None = optional(None, "only if it has a privacy budget")
+    undecided: int = optional(0, "number of open runs that it has yet to approve or refuse", ge=0)
+    declined: int = optional(0, "number of open runs that it has refused", ge=0)
+
+    @property
+    def status(self) -> SiteStatus:
+        """The part that the site has stated itself."""
+        return SiteStatus(withheld=self.withheld, budget=self.budget)
+
+    @property
+    def summary_in_words(self) -> str:
+        """Whether its summary has come, or why not."""
+        if self.withheld is None:
+            return "received" if self.summary else "none"
+        has_earlier = self.summary and self.withheld != "declined"
+        return f"received; a new one {WITHHELD[self.withheld]}" if has_earlier else WITHHELD[self.withheld]
+
+    @property
+    def studies_in_words(self) -> str:
+        """How many open runs lack its approval, or an empty text."""
+        counts = {"to decide": self.undecided, "refused": self.declined}
+        return ", ".join(f"{count} {what}" for what, count in counts.items() if count)
 
 
 class SiteRuns(Frozen):
@@ -157,4 +219,5 @@ class SiteRuns(Frozen):
     site: Name = Field(description="name of the site, from its token")
     runs: tuple[Name, ...] = Field(max_length=400, description="the open runs that name the site, oldest first")
     summary: Sha256 | None = Field(default=None, description="SHA-256 of the site's summary that the gateway has")
+    status: SiteStatus | None = optional(None, "the site's status that the gateway has; null if it cannot keep one")
     revision: int = optional(1, "revision of the gateway; 1 rejects what later versions have added to messages", ge=1)

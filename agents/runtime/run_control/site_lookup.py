@@ -26,8 +26,13 @@ async def site_states(bus: Bus) -> list[SiteState]:
         async with asyncio.timeout(LISTEN_S), bus.subscribe_live(SitesSeen) as reports:
             while away := {site for site, each in states.items() if each.state == "away"}:
                 seen = (await anext(reports)).sites
-                states |= {it.site: it for it in seen if it.site in away and (it.summary or it.state == "connected")}
+                states |= {it.site: it for it in seen if it.site in away and _is_known(it)}
     return list(states.values())
+
+
+def _is_known(state: SiteState) -> bool:
+    """Return whether a gateway knows more about a site than its invitation."""
+    return state != SiteState(site=state.site, state="away")
 
 
 async def with_invited(bus: Bus, settings: Settings) -> dict[str, Any]:
