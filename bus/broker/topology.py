@@ -17,6 +17,7 @@ from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.nats_client import is_outage
 from fedbus.bus.errors import NoStreamsError, StreamRefusedError, StreamTakenError
+from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, KEPT_ENTRIES
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
 from fedbus.bus.schemas.subjects import ALL_DELETIONS, ALL_TOKENS, DEAD_LETTERS, EVENT_STREAM, EVENTS
 
@@ -102,6 +103,16 @@ STREAMS: tuple[StreamConfig, ...] = (
         deny_delete=True,
         deny_purge=True,
     ),
+    StreamConfig(
+        name=AUDIT_STREAM,
+        description="who did what with the data of sites",
+        subjects=[ALL_AUDIT_ENTRIES],
+        storage=StorageType.FILE,
+        allow_direct=True,
+        max_msgs_per_subject=KEPT_ENTRIES,
+        deny_delete=True,
+        deny_purge=True,
+    ),
 )
 
 
@@ -112,7 +123,7 @@ def is_ours(config: StreamConfig) -> bool:
     """
     if MARK.items() <= (config.metadata or {}).items():
         return True
-    return config.description == _OLD_DESCRIPTIONS.get(config.name or "")
+    return (config.name, config.description) in _OLD_DESCRIPTIONS.items()
 
 
 async def check_topology(js: JetStreamContext, *, address: str) -> None:
