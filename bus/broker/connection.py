@@ -87,6 +87,7 @@ class BrokerConnection:
         user: user name of the login, which is the role; ``None`` without one.
         newest: the highest sequence of an event that ``Bus.follow`` has read through this connection.
         unreadable: sequences of events that no broker could return, because the store is damaged.
+        erased, last_erasure: what ``erasure.erased_sequences`` has read, and the sequence of its last note.
         outage: the last error that was treated as an outage of the broker.
         on_denied: called with a subject, in lower case, that the broker does not allow this login to publish on.
     """
@@ -102,6 +103,8 @@ class BrokerConnection:
         self.user = self._locator.settings.user
         self.newest = 0
         self.unreadable: set[int] = set()
+        self.erased: set[int] = set()
+        self.last_erasure = 0
         self.outage: Exception | None = None
         self.on_denied: Callable[[str], object] = lambda _: None
         self._attempts: list[Attempt] = []

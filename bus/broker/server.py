@@ -24,6 +24,7 @@ from fedbus.bus.broker.full_disk import storage_limit, until_restart_helps
 from fedbus.bus.broker.leaf import DOMAIN, hub_config, site_config
 from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.broker.store_upgrade import allow_deletions
 from fedbus.bus.errors import ServerStartError, StoreLockedError, listen_error
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.disks import is_full, until_room
@@ -231,6 +232,9 @@ async def embedded_server(
             storage = site_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if sites else "")
             return _write_config(store, host, port, blocks + storage, name)
 
+        # A cluster keeps the settings of its streams in a log of its own.
+        if member is None:
+            allow_deletions(store)
         broker = _BrokerProcess(store, lock, port, write_config)
         await broker.start()
         try:

@@ -59,7 +59,6 @@ STREAMS: tuple[StreamConfig, ...] = (
         compression=StoreCompression.S2,
         allow_direct=True,
         allow_atomic=True,
-        deny_delete=True,
         deny_purge=True,
         max_msg_size=MAX_EVENT_BYTES,
         duplicate_window=600,

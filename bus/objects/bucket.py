@@ -28,6 +28,7 @@ from fedbus.bus.broker.pipelining import Pipeline, Publication, PublishAck
 from fedbus.bus.broker.topology import BUCKET, DELETION_STREAM, OBJECT_STREAM
 from fedbus.bus.schemas.subjects import deletion_subject
 from fedbus.bus.schemas.values import Ref
+from fedbus.bus.stream.erasure import erase_message
 
 CHUNK_BYTES = 512 * 1024
 """Bytes of a chunk. nats-server accepts messages of 1 MB by default."""
@@ -291,16 +292,17 @@ class Bucket:
         meta = json.loads(message.data or b"") | {"mtime": datetime.now(UTC).isoformat()}
         return await self._replace(entry.meta.name, meta, entry.sequence) is not None
 
-    async def delete(self, entry: ObjectEntry, reason: str) -> bool:
+    async def delete(self, entry: ObjectEntry, reason: str, *, erase: bool = False) -> bool:
         """Delete an object, unless new metadata was written for it meanwhile.
 
-        If the process dies in between, the next garbage collection finds and deletes the rest.
+        If the process dies in between, the next garbage collection finds and deletes the rest. With ``erase``, the
+        broker also overwrites the bytes on its disk, which is slow.
 
         Returns:
             False if there is newer metadata. Nothing was deleted then.
 
         Raises:
-            PermissionDeniedError: only the garbage collector may delete objects.
+            PermissionDeniedError: only the garbage collector and the operator may delete objects.
         """
         subject = meta_subject(entry.meta.name)
         uploads = {meta.nuid for meta in await self.candidates(entry.meta.name)}
@@ -317,22 +319,26 @@ class Bucket:
         if marker is None:
             return False
         for nuid in sorted(uploads):
-            await self.delete_upload(nuid, reason, name=entry.meta.name)
+            await self.delete_upload(nuid, reason, name=entry.meta.name, erase=erase)
             self._names.pop(nuid, None)
         # Purge only up to the marker, to keep an object of this name that was put meanwhile.
         await self._purge(subject, through=marker)
         return True
 
-    async def delete_upload(self, nuid: str, reason: str, *, name: str = "") -> None:
+    async def delete_upload(self, nuid: str, reason: str, *, name: str = "", erase: bool = False) -> None:
         """Delete the chunks of an upload. First record the reason in a stream from which nothing can be deleted.
 
         Raises:
-            PermissionDeniedError: only the garbage collector may delete objects.
+            PermissionDeniedError: only the garbage collector and the operator may delete objects.
         """
         note = json.dumps({"upload": nuid, "object": name, "reason": reason}).encode()
         subject = deletion_subject(nuid)
         await self.connection.persist(lambda: self.connection.js.publish(subject, note, stream=DELETION_STREAM))
-        await self._purge(f"{_CHUNK_PREFIX}{nuid}")
+        chunks = f"{_CHUNK_PREFIX}{nuid}"
+        if erase:
+            async for chunk in read_at_leader(self.connection, OBJECT_STREAM, chunks, start=1):
+                await erase_message(self.connection, OBJECT_STREAM, chunk.sequence)
+        await self._purge(chunks)
 
     async def _replace(self, name: str, meta: dict[str, Any], replaces: int) -> int | None:
         """Write the metadata of an object, as ``BrokerConnection.publish_if_last`` does."""

@@ -14,27 +14,20 @@ one. Three rules protect it:
 from __future__ import annotations
 
 import contextlib
-import json
 import logging
-import re
-from collections.abc import Iterable
 from typing import Protocol
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import read_stored
-from fedbus.bus.errors import MalformedEventError, ObjectMissingError
+from fedbus.bus.errors import BrokerOutdatedError
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.objects.bucket import ObjectEntry
+from fedbus.bus.objects.marking import OWN_NAME, MarkedObjects, digests_in, payload_in
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
-from fedbus.bus.schemas.envelope import parse_event
-from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
-_DIGEST = re.compile(rb"[0-9a-f]{64}")
-"""A SHA-256 in hex, anywhere in a message."""
-_OWN_NAME = re.compile(r"sha256-[0-9a-f]{64}")
-"""Names that fedbus gives to objects. Others belong to other programs and are kept."""
 _UNUSED, _RELEASED = "no event refers to it", "its events no longer need it"
 """Reasons that are recorded with a deletion."""
 log = logging.getLogger(__name__)
@@ -64,12 +57,10 @@ class GarbageCollector:
         """Digests that the rule keeps for now."""
         self._read_up_to = 0
         """Sequence of the last event whose references were marked."""
-        self._needed: set[str] = set()
-        """Digests of all objects that events refer to, directly or through documents."""
-        self._followed: set[str] = set()
-        """Digests of the documents whose references were marked."""
         self._is_json: dict[str, bool] = {}
         """Whether an object is a JSON document, by digest."""
+        self._needed = MarkedObjects(objects, self._is_json)
+        self._may_erase = True
 
     async def expired(self, older_than_s: float, *, only_released: bool = False) -> list[ObjectEntry]:
         """Return the objects that no event needs and that were last put at least ``older_than_s`` seconds ago.
@@ -84,7 +75,7 @@ class GarbageCollector:
         old: list[ObjectEntry] = []
         self._is_json.clear()
         for entry in await self._objects.bucket.entries():
-            if not _OWN_NAME.fullmatch(entry.meta.name):
+            if not OWN_NAME.fullmatch(entry.meta.name):
                 continue
             ref = ref_of(entry.meta)
             self._is_json[ref.sha256] = ref.media_type == JSON_TYPE
@@ -92,75 +83,37 @@ class GarbageCollector:
                 old.append(entry)
         await self._mark_new_references()
         if self._rule is not None:
-            self._rule.released &= self._is_json.keys() - self._needed - self._kept
+            self._rule.released &= self._is_json.keys() - self._needed.digests.keys() - self._kept
         return [entry for entry in old if (self._is_released(entry) if only_released else not self._is_needed(entry))]
 
     async def delete(self, entry: ObjectEntry) -> bool:
         """Delete an expired object, unless a new event refers to it or it was put again meanwhile."""
         await self._mark_new_references()
         reason = _RELEASED if self._is_released(entry) else _UNUSED
-        return not self._is_needed(entry) and await self._objects.bucket.delete(entry, reason)
+        if self._is_needed(entry):
+            return False
+        # A document without an event can be the summary of a site. After a purge, no withdrawal could reach its bytes.
+        if self._may_erase and reason == _UNUSED and ref_of(entry.meta).media_type == JSON_TYPE:
+            try:
+                return await self._objects.bucket.delete(entry, reason, erase=True)
+            except BrokerOutdatedError as error:
+                self._may_erase = False
+                log.warning("deleted documents stay in the broker's files: %s (%s)", error.message, error.hint)
+        return await self._objects.bucket.delete(entry, reason)
 
     def _is_released(self, entry: ObjectEntry) -> bool:
         return self._rule is not None and ref_of(entry.meta).sha256 in self._rule.released
 
     def _is_needed(self, entry: ObjectEntry) -> bool:
-        return (digest := ref_of(entry.meta).sha256) in self._needed or digest in self._kept
+        return (digest := ref_of(entry.meta).sha256) in self._needed.digests or digest in self._kept
 
     async def _mark_new_references(self) -> None:
         """Read the events since the last call, and mark the objects that they refer to as needed."""
         stored = read_stored(self._connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
-                digests, data = _digests(message.data), _payload_of(message.data)
-                if data is None:
-                    await self._mark(digests, set())
-                elif self._rule is None or not self._rule.take(data, digests):
-                    await self._mark(digests, {each.ref.sha256 for each in references(data) if each.document})
+                digests, data = digests_in(message.data), payload_in(message.data)
+                if data is None or self._rule is None or not self._rule.take(data, digests):
+                    await self._needed.mark(digests, data)
                 self._read_up_to = message.sequence
         self._kept = self._rule.kept() if self._rule else set()
-
-    async def _mark(self, digests: Iterable[str], documents: set[str]) -> None:
-        """Mark objects as needed, and those that the JSON documents among them refer to.
-
-        ``documents`` has the digests of objects that are JSON documents, whatever their media type is.
-        """
-        waiting = list(digests)
-        while waiting:
-            digest = waiting.pop()
-            known = digest in self._needed
-            self._needed.add(digest)
-            if digest not in self._followed and (
-                digest in documents or (not known and await self._is_document(digest))
-            ):
-                self._followed.add(digest)
-                waiting += await self._references_in(digest)
-
-    async def _is_document(self, digest: str) -> bool:
-        if digest not in self._is_json:
-            ref = await self._objects.info(f"sha256-{digest}")
-            return ref is not None and ref.media_type == JSON_TYPE
-        return self._is_json[digest]
-
-    async def _references_in(self, digest: str) -> list[str]:
-        try:
-            return _digests(await self._objects.get(digest))
-        except ObjectMissingError:
-            # Objects that only this document refers to are of no use without it, so they need no protection.
-            log.warning("a document that events need is not in the store: %s", digest)
-            return []
-
-
-def _digests(data: bytes) -> list[str]:
-    """Return everything in a JSON text that looks like a SHA-256, even if its characters are escaped."""
-    if b"\\u" in data:
-        with contextlib.suppress(ValueError, RecursionError):
-            data += json.dumps(json.loads(data)).encode()
-    return [digest.decode() for digest in _DIGEST.findall(data)]
-
-
-def _payload_of(body: bytes) -> Payload | None:
-    try:
-        return parse_event(body).data
-    except MalformedEventError:
-        return None

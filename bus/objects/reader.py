@@ -68,7 +68,13 @@ class ObjectReader:
     async def _range(self, ref: RefWithin) -> bytes:
         if self._last_whole[0] != ref.name:
             # Callers usually read the neighbouring ranges next.
-            self._last_whole = ref.name, await self.get(ref.name.removeprefix("sha256-"))
+            try:
+                self._last_whole = ref.name, await self.get(ref.name.removeprefix("sha256-"))
+            except ObjectMissingError:
+                # If a neighbouring range was erased, this one has become an object of its own.
+                if await self.info(ref.alone.name) is None:
+                    raise
+                return await self.get(ref.alone)
         if (part := part_of(self._last_whole[1], ref)) is None:
             raise _corrupt_error(ref)
         return part

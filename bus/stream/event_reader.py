@@ -18,6 +18,7 @@ from fedbus.bus.interface import CaughtUp
 from fedbus.bus.schemas.envelope import Stored, parse_event
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, event_subject, matches
 from fedbus.bus.stream.dead_letters import send_to_dlq
+from fedbus.bus.stream.erasure import erased_sequences
 from fedbus.bus.stream.publisher import event_in
 from fedbus.bus.stream.pull_reader import ConsumerGone, MessageMetadata, PullReader, metadata_of
 
@@ -52,7 +53,7 @@ class EventReader:
     It reads through its own consumer. If events are missing, it requests them from the stream's leader.
 
     Attributes:
-        missing: sequences that no broker can return, because its store is damaged. Events are never deleted, so a
+        missing: sequences that no broker can return, because its store is damaged. Erased events do not count. A
             reader of the whole stream finds every missing one, except in gaps of more than ``MAX_GAP_EVENTS``. A reader
             with a filter cannot know the subject of a missing event, and lists all that may have matched.
     """
@@ -172,6 +173,11 @@ class EventReader:
 
     async def _recover(self, end: int) -> None:
         """Read the events before sequence ``end`` from the leader, because the consumer did not deliver them."""
+        erased = self._connection.erased
+        if self._last + 1 not in erased:
+            erased = await erased_sequences(self._connection)
+        while self._last < end - 1 and self._last + 1 in erased:
+            self._last += 1
         if end - self._last - 1 > MAX_GAP_EVENTS:
             first, last = self._last + 1, end - MAX_GAP_EVENTS - 1
             log.error("the broker did not deliver events %d to %d of the stream; skipping them", first, last)
@@ -180,6 +186,7 @@ class EventReader:
             sequence = self._last + 1
             message = await self._connection.message_at(EVENT_STREAM, sequence)
             if message is None:
+                await erased_sequences(self._connection)
                 self._report_missing(sequence)
             elif any(matches(part, message.subject or "") for part in self._filters) and (stored := event_in(message)):
                 self._recovered.append(stored)
@@ -187,6 +194,8 @@ class EventReader:
 
     def _report_missing(self, sequence: int) -> None:
         """Record an event as missing, and log it once per connection."""
+        if sequence in self._connection.erased:
+            return
         if sequence not in self.missing:
             self.missing.append(sequence)
         if sequence not in self._connection.unreadable:
@@ -222,7 +231,9 @@ class EventReader:
             self._target = await self._newest()
             if self._filters != (EVENTS,):
                 lost = await find_lost_sequences(self._connection, EVENT_STREAM)
-                for sequence in [sequence for sequence in lost if sequence > self._last][:MAX_GAP_EVENTS]:
+                erased = await erased_sequences(self._connection) if lost else set()
+                lost = [sequence for sequence in lost if sequence > self._last and sequence not in erased]
+                for sequence in lost[:MAX_GAP_EVENTS]:
                     self._report_missing(sequence)
         name = await self._connection.persist(self._add_consumer)
         async with contextlib.AsyncExitStack() as opening:

@@ -162,7 +162,7 @@ async def test_setting_up_the_streams_again_repairs_their_settings(bus: Bus, raw
         found = (await raw.stream_info(wanted.name)).config
         assert (found.max_msgs, found.subjects) == (wanted.max_msgs or -1, wanted.subjects)
     events = (await raw.stream_info("EVENTS")).config
-    assert (events.deny_delete, events.deny_purge, events.max_msg_size) == (True, True, MAX_EVENT_BYTES)
+    assert (events.deny_delete, events.deny_purge, events.max_msg_size) == (False, True, MAX_EVENT_BYTES)
 
 
 async def test_events_cannot_be_purged(bus: Bus, raw: JetStreamContext, unique_run: str) -> None:

@@ -1,0 +1,49 @@
+"""Allow deletions in the event stream of an earlier version, while its broker is stopped.
+
+No request takes back ``deny_delete``, so this changes the stream's settings on disk. The events are not touched.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from pathlib import Path
+
+from nats.js.api import StreamConfig
+
+from fedbus.bus.broker.highway_hash import highway_hash
+from fedbus.bus.broker.topology import is_ours
+from fedbus.bus.process.files import replacing
+from fedbus.bus.schemas.subjects import EVENT_STREAM
+
+_DENIED, _ALLOWED = b'"deny_delete":true', b'"deny_delete":false'
+
+
+def allow_deletions(store: Path) -> None:
+    """Change fedbus's event stream in the store of a single server. After a crash, the next call completes the change."""
+    for checksum in store.glob(f"jetstream/*/streams/{EVENT_STREAM}/meta.sum"):
+        settings = checksum.with_name("meta.inf")
+        before = settings.read_bytes() if settings.exists() else b""
+        after = before.replace(_DENIED, _ALLOWED)
+        # Another checksum means damage or an unknown format. Then the files stay as they are.
+        is_understood = checksum.read_bytes() in (_checksum(before), _checksum(after))
+        if after != before and is_understood and _is_of_fedbus(before):
+            _replace(checksum, _checksum(after))
+            _replace(settings, after)
+
+
+def _is_of_fedbus(settings: bytes) -> bool:
+    fields = json.loads(settings)
+    return is_ours(
+        StreamConfig(name=EVENT_STREAM, description=fields.get("description"), metadata=fields.get("metadata"))
+    )
+
+
+def _checksum(settings: bytes) -> bytes:
+    key = hashlib.sha256(EVENT_STREAM.encode()).digest()
+    return highway_hash(key, settings).hex().encode()
+
+
+def _replace(path: Path, content: bytes) -> None:
+    with replacing(path, mode=0o600) as file:
+        file.write(content)

@@ -1,0 +1,121 @@
+"""Erase some events, and the objects that no other event needs.
+
+Objects go first, and a document after the objects that it names. After an interruption, whatever is left can therefore
+still be found from the events.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Callable
+from enum import Enum, auto
+
+from fedbus.bus.broker.direct_get import read_stored
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
+from fedbus.bus.interface import JSON_TYPE
+from fedbus.bus.objects.bucket import ObjectEntry
+from fedbus.bus.objects.marking import OWN_NAME, MarkedObjects, digests_in, payload_in
+from fedbus.bus.objects.reader import ref_of
+from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.subjects import EVENT_STREAM
+from fedbus.bus.schemas.values import RefWithin
+from fedbus.bus.stream.erasure import erase_events
+
+
+class Fate(Enum):
+    """What becomes of an event. A released one stays, but no longer keeps its objects."""
+
+    KEPT = auto()
+    RELEASED = auto()
+    ERASED = auto()
+
+
+class Eraser:
+    """One erasure. Call ``survey`` first, and ``erase`` last.
+
+    Args:
+        fate_of: decides from the subject and the data of an event. A malformed message has no data.
+        reason: is recorded with each erased object.
+        progress: is called with the number of events and objects that are erased so far.
+    """
+
+    def __init__(
+        self, bus: Bus, fate_of: Callable[[str, Payload | None], Fate], reason: str, progress: Callable[[int], object]
+    ) -> None:
+        self._bus = bus
+        self._fate_of = fate_of
+        self._progress = progress
+        self._entries: dict[str, ObjectEntry] = {}
+        self._is_json: dict[str, bool] = {}
+        self._needed = MarkedObjects(bus.objects, self._is_json)
+        self._released = MarkedObjects(bus.objects, self._is_json)
+        self._needed_parts = defaultdict[str, set[RefWithin]](set)
+        """By the digest of the object that they share, possibly with parts that have to go."""
+        self._sequences: list[int] = []
+        self._read_up_to = 0
+        self.reason = reason
+        self.erased_events = self.erased_objects = 0
+
+    async def survey(self) -> list[ObjectEntry]:
+        """Read what the broker has, and return the objects that no event names."""
+        for entry in await self._bus.objects.bucket.entries():
+            if OWN_NAME.fullmatch(entry.meta.name):
+                ref = ref_of(entry.meta)
+                self._entries[ref.sha256] = entry
+                self._is_json[ref.sha256] = ref.media_type == JSON_TYPE
+        await self._read_new_events()
+        named = {*self._needed.digests, *self._released.digests, *self._needed_parts}
+        return [entry for digest, entry in self._entries.items() if digest not in named]
+
+    async def erase(self) -> None:
+        """Erase the events, and the objects that only erased and released events name."""
+        for digest in reversed(list(self._released.digests)):
+            if digest in self._entries and digest not in self._needed.digests:
+                await self.erase_object(self._entries[digest])
+        await erase_events(self._bus.connection, self._sequences, self._count_event)
+
+    async def erase_object(self, entry: ObjectEntry) -> None:
+        """Erase an object, unless a new event needs it or it was put again. Store its needed parts on their own."""
+        await self._read_new_events()
+        objects, digest = self._bus.objects, ref_of(entry.meta).sha256
+        if digest in self._needed.digests:
+            return
+        for part in self._needed_parts.get(digest, ()):
+            with contextlib.suppress(ObjectMissingError):
+                await objects.put(await objects.get(part), media_type=part.media_type)
+        self.erased_objects += await objects.bucket.delete(entry, self.reason, erase=True)
+        self._progress(self.erased_objects)
+
+    def _count_event(self) -> None:
+        self.erased_events += 1
+        self._progress(self.erased_objects + self.erased_events)
+
+    async def _read_new_events(self) -> None:
+        stored = read_stored(self._bus.connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
+        async with contextlib.aclosing(stored) as messages:
+            async for message in messages:
+                digests, data = digests_in(message.data), payload_in(message.data)
+                fate = self._fate_of(message.subject, data)
+                if fate is Fate.KEPT:
+                    await self._keep(set(digests), data)
+                else:
+                    await self._release(digests)
+                if fate is Fate.ERASED:
+                    self._sequences.append(message.sequence)
+                self._read_up_to = message.sequence
+
+    async def _keep(self, digests: set[str], data: Payload | None) -> None:
+        for reference in references(data) if data else ():
+            if isinstance(part := reference.ref, RefWithin):
+                whole = part.name.removeprefix("sha256-")
+                self._needed_parts[whole].add(part)
+                digests.discard(whole)
+        await self._needed.mark(digests, data)
+
+    async def _release(self, digests: list[str]) -> None:
+        for digest in filter(self._entries.__contains__, digests):
+            # An interrupted erasure can leave a document that lacks some of its chunks.
+            with contextlib.suppress(ObjectCorruptError):
+                await self._released.mark([digest], None)

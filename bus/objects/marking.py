@@ -1,0 +1,83 @@
+"""Find the objects that events refer to, directly or through JSON documents."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+import re
+from collections.abc import Iterable, Mapping
+
+from fedbus.bus.errors import MalformedEventError, ObjectMissingError
+from fedbus.bus.interface import JSON_TYPE, Objects
+from fedbus.bus.schemas.envelope import parse_event
+from fedbus.bus.schemas.payload import Payload, references
+
+OWN_NAME = re.compile(r"sha256-[0-9a-f]{64}")
+"""Names that fedbus gives to objects. Others belong to other programs and are kept."""
+_DIGEST = re.compile(rb"[0-9a-f]{64}")
+"""A SHA-256 in hex, anywhere in a message."""
+log = logging.getLogger(__name__)
+
+
+class MarkedObjects:
+    """The objects that some events refer to.
+
+    Args:
+        is_json: whether an object is a JSON document, by digest. The broker is asked about others.
+    """
+
+    def __init__(self, objects: Objects, is_json: Mapping[str, bool]) -> None:
+        self._objects = objects
+        self._is_json = is_json
+        self.digests: dict[str, None] = {}
+        """The marked objects, each after the document in which it was found."""
+        self._followed: set[str] = set()
+        """Digests of the documents whose references were marked."""
+
+    async def mark(self, digests: Iterable[str], data: Payload | None) -> None:
+        """Mark objects, and those that the JSON documents among them refer to.
+
+        ``data`` is the event that names them. Its documents count as JSON, whatever their media type is.
+        """
+        documents = {each.ref.sha256 for each in references(data) if each.document} if data else set()
+        waiting = list(digests)
+        while waiting:
+            digest = waiting.pop()
+            known = digest in self.digests
+            self.digests.setdefault(digest)
+            if digest not in self._followed and (
+                digest in documents or (not known and await self._is_document(digest))
+            ):
+                self._followed.add(digest)
+                waiting += await self._references_in(digest)
+
+    async def _is_document(self, digest: str) -> bool:
+        if digest not in self._is_json:
+            ref = await self._objects.info(f"sha256-{digest}")
+            return ref is not None and ref.media_type == JSON_TYPE
+        return self._is_json[digest]
+
+    async def _references_in(self, digest: str) -> list[str]:
+        try:
+            return digests_in(await self._objects.get(digest))
+        except ObjectMissingError:
+            # Objects that only this document refers to are of no use without it, so they need no protection.
+            log.warning("a document that events need is not in the store: %s", digest)
+            return []
+
+
+def digests_in(data: bytes) -> list[str]:
+    """Return everything in a JSON text that looks like a SHA-256, even if its characters are escaped."""
+    if b"\\u" in data:
+        with contextlib.suppress(ValueError, RecursionError):
+            data += json.dumps(json.loads(data)).encode()
+    return [digest.decode() for digest in _DIGEST.findall(data)]
+
+
+def payload_in(body: bytes) -> Payload | None:
+    """Return the data of an event, or None if the message is not valid."""
+    try:
+        return parse_event(body).data
+    except MalformedEventError:
+        return None
