@@ -124,7 +124,7 @@ class CoreDriver:
         self.settings = settings
         self.location = Location.here()
         self.access = Access(settings, bus.connection.settings)
-        self._spool = Spool(settings.spool_dir, settings.lease_s)
+        self.spool = Spool(settings.spool_dir, settings.lease_s)
         self._signer = LeaseSigner(bus)
         self.core = GatewayCore(settings, time.monotonic(), self._signer.sign)
         self.runs = self.core.runs
@@ -156,14 +156,14 @@ class CoreDriver:
             # At an edge site, the tokens of the main fedbus must not give access to the site's examples.
             await opening.enter_async_context(self.access.following(None if self.location.site else self.bus))
             self._group = await opening.enter_async_context(asyncio.TaskGroup())
-            self._pipeline = CommitPipeline(self.bus, self._spool, self._group.create_task, self._report_result)
+            self._pipeline = CommitPipeline(self.bus, self.spool, self._group.create_task, self._report_result)
             opening.callback(self._stop)
             self._start_cancellable(self._follow())
             self._start_cancellable(self._tick())
             opening.enter_context(in_heartbeats(CLIENTS, lambda: len(self.core.clients)))
             opening.enter_context(in_heartbeats(OUTDATED, lambda: len(self.core.presence.outdated)))
             opening.enter_context(in_heartbeats(LEFT_OUT, self.core.left_out))
-            opening.enter_context(needing_space(self._spool.directory))
+            opening.enter_context(needing_space(self.spool.directory))
             self._stack = opening.pop_all()
         return self
 
@@ -337,9 +337,9 @@ class CoreDriver:
             case effects.CommitUpdate():
                 self._pipeline.commit(effect)
             case effects.CloseUpload(upload):
-                self._spool.close(upload)
+                self.spool.close(upload)
             case effects.DeleteSpooled(lease):
-                self._spool.delete(lease)
+                self.spool.delete(lease)
             case _:
                 self._group.create_task(self._perform(effect))
 
@@ -398,9 +398,9 @@ class CoreDriver:
         result: effects.Result = None
         match step:
             case effects.OpenUpload(upload):
-                result = self._spool.open(upload)
+                result = self.spool.open(upload)
             case effects.WriteChunk(upload, offset, data):
-                result = await self._spool.write(upload, offset, data)
+                result = await self.spool.write(upload, offset, data)
             case effects.AwaitSequence(_, sequence):
                 try:
                     await self.reached(sequence)

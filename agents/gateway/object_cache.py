@@ -68,6 +68,11 @@ class ObjectCache:
         cached = self._cached.get(ref.sha256)
         return cached[1] if cached is not None else None
 
+    def clear(self) -> None:
+        """Drop all objects."""
+        self._cached.clear()
+        self._bytes = 0
+
     def _add(self, ref: Ref, data: bytes) -> None:
         self._cached[ref.sha256] = ref, data
         self._bytes += len(data)

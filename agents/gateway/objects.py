@@ -100,6 +100,11 @@ class ObjectPaths:
             log.error("cannot read an object: %s", error)
             return PlainTextResponse("the object cannot be read\n", 502)
 
+    def forget(self) -> None:
+        """Drop all cached objects and references, because some may be erased."""
+        self._refs.clear()
+        self._cache.clear()
+
     async def _is_hidden(self, sha256: str, grant: Grant) -> bool:
         if grant.site is not None and not await self._is_of_site(sha256, grant.site):
             return True

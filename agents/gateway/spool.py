@@ -119,6 +119,12 @@ class Spool:
             self._leases.discard(lease.id)
             shutil.rmtree(self.directory / lease.id, ignore_errors=True)
 
+    def delete_runs(self, runs: set[str]) -> None:
+        """Delete the uploads to these finished runs, also those of other processes."""
+        for folder in self.directory.iterdir():
+            if _LEASE.fullmatch(folder.name) and folder.name.partition(".")[0] in runs:
+                shutil.rmtree(folder, ignore_errors=True)
+
     def _delete_abandoned(self) -> None:
         """Delete the uploads of other processes that have not grown for ``keep_s`` seconds.
 

@@ -24,6 +24,7 @@ from fedbus.agents.gateway.client_package import ClientPackage
 from fedbus.agents.gateway.client_paths import ClientPaths
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.cross_origin import PUBLIC_HEADERS, CrossOrigin, OriginRule
+from fedbus.agents.gateway.erasures import follow_erasures
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.host_guard import HostGuard, own_names
@@ -250,6 +251,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         Route("/sites", guard("watch", endpoint(sites.states))),
         of_site("runs", sites.runs, "GET"),
         of_site("summary", sites.summary),
+        of_site("status", sites.status),
         of_site("joined", sites.joined),
         of_site("evaluations", sites.evaluation),
         WebSocketRoute("/ws", ClientSocket(driver, origins).__call__),
@@ -261,7 +263,11 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     ]
     headers = SECURITY_HEADERS | (ISOLATION_HEADERS if settings.isolation else {}) | _transport_security(settings)
     names = own_names(settings.host, settings.hosts)
-    async with routing(driver, routes) as served, background(presence.serve()):
+    async with (
+        routing(driver, routes) as served,
+        background(presence.serve()),
+        background(follow_erasures(driver, objects, presence)),
+    ):
         post_paths = [it.path_regex for it in served if isinstance(it, Route) and "POST" in (it.methods or ())]
         shared = CrossOrigin(Starlette(routes=served), origins, package.is_public)
         yield WithHeaders(HostGuard(shared, names, post_paths, is_open=is_open), headers, package.is_public)

@@ -10,7 +10,8 @@
 - The operator and edge sites may record for any consumer that it handled a dead letter. Other roles may do so only for
   their own consumer.
 - Only the operator reads the audit trail. A gateway adds to it only what it has served or refused.
-- Only ``gc`` may delete objects. No role may request that a stream or any other message is deleted.
+- Only ``gc`` and the operator may delete objects, and only the operator may erase events and dead letters. No role may
+  request that a stream or any other message is deleted.
 
 The inboxes for replies have a separate prefix for each role (``inbox_prefix``). A role that could subscribe to
 another's inbox would receive its events and objects.
@@ -51,7 +52,7 @@ _SHARED_SUBJECTS = (
         for stream in (EVENT_STREAM, OBJECT_STREAM, DLQ_STREAM)
         for rest in ("", ".>")
     ),
-    *(f"{_API}.STREAM.MSG.GET.{stream}" for stream in (EVENT_STREAM, OBJECT_STREAM, DLQ_STREAM)),
+    *(f"{_API}.STREAM.MSG.GET.{stream}" for stream in (EVENT_STREAM, OBJECT_STREAM, DLQ_STREAM, DELETION_STREAM)),
     # New metadata of an object does not replace older metadata. Readers use the one that matches the bytes.
     f"$O.{BUCKET}.M.>",
     dlq_filter("malformed"),
@@ -96,12 +97,17 @@ _OPERATOR_SUBJECTS = (
     *(f"{_API}.STREAM.{verb}.*" for verb in ("CREATE", "UPDATE")),
     *_INSPECTION,
     *_BACKUP,
+    *(f"{_API}.STREAM.MSG.DELETE.{stream}" for stream in (EVENT_STREAM, DLQ_STREAM)),
     *(f"{_API}.DIRECT.GET.{DELETION_STREAM}{rest}" for rest in ("", ".>")),
     dlq_filter("retry"),
     # To remove a dead letter from the list without handling it.
     dlq_filter("handled"),
 )
-_COLLECTOR_SUBJECTS = (ALL_DELETIONS, f"{_API}.STREAM.PURGE.{OBJECT_STREAM}")
+_COLLECTOR_SUBJECTS = (
+    ALL_DELETIONS,
+    f"{_API}.STREAM.PURGE.{OBJECT_STREAM}",
+    f"{_API}.STREAM.MSG.DELETE.{OBJECT_STREAM}",
+)
 _ADDED_ROLES = (SITE, GC)
 """Roles that the first version did not have. Its brokers refuse their logins."""
 
@@ -113,7 +119,7 @@ def writable_subjects(role: str) -> list[str]:
         subjects += [*_TOKEN_READING, *map(audit_filter, GATEWAY_ACTIONS)]
     if role == OPERATOR:
         subjects += _OPERATOR_SUBJECTS
-    if role == GC:
+    if role in (GC, OPERATOR):
         subjects += _COLLECTOR_SUBJECTS
     # Nothing is published on ``LINK_SUBJECT``. It makes the broker of a site forward events to the hub.
     return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == SITE else subjects

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal, get_args
 
-from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, Progress, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, Progress, RunDeleted, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import Payload
@@ -141,8 +141,8 @@ class Grant:
 
     def sees(self, message: Payload | Progress) -> bool:
         """Return whether the token gets this message of a run that it may follow."""
-        if isinstance(message, OpenRunsCheckpoint):
-            # This event names other runs.
+        if isinstance(message, OpenRunsCheckpoint | RunDeleted):
+            # These events name other runs.
             return self.run is None and self.site is None
         if self.site is not None:
             return getattr(message, "user", self.site) == self.site

@@ -9,7 +9,7 @@ in the background (``recall``). Until that is complete, only the objects that op
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
@@ -31,6 +31,7 @@ from fedbus.agents.core.schemas.events import (
     RoundClosed,
     RoundFailed,
     RoundPlanned,
+    RunDeleted,
     RunFinished,
     RunStarted,
     TaskAssigned,
@@ -53,7 +54,7 @@ MAX_REJECTIONS = 3
 they take in the stream."""
 LISTED_CLASSES = 4
 """Number of class names in a line of ``GET /runs``, which pages request every few seconds."""
-RECALLED_EVENTS = (RunStarted, RunFinished, ModelEvaluated)
+RECALLED_EVENTS = (RunStarted, RunFinished, ModelEvaluated, RunDeleted)
 """The event types that ``Runs.recall`` needs of a finished run."""
 Ended = TaskKey | tuple[str, int] | tuple[str]
 """The key of a task, a round or a run that is over. Everything in it is over, too."""
@@ -215,6 +216,7 @@ class Runs:
         self.of_sites = defaultdict[str, list[str]](list)
         self.attendance: dict[str, Attendance] = {}
         self.models: dict[str, ModelInUse] = {}
+        self._deleted: set[str] = set()
         self._with_visitors: set[str] = set()
         self._classes: dict[str, tuple[tuple[str, ...], int]] = {}
         """The first class names of each run, and its number of classes."""
@@ -253,6 +255,8 @@ class Runs:
             self.models[data.run] = ModelInUse(data)
             if data.config.sites:
                 self.attendance[data.run] = Attendance(data)
+        if isinstance(data, RunDeleted):
+            self._deleted.add(data.run)
         if data.run in self.models:
             self.models[data.run].fold(data)
         if data.run in self.attendance:
@@ -267,6 +271,8 @@ class Runs:
         if isinstance(data, RunStarted):
             self._mark_secret(data, dataset)
             self._keep_facts(data, dataset)
+        if isinstance(data, RunDeleted):
+            self._deleted.add(data.run)
         if isinstance(data, RunStarted) or 0 < summary.sequence < stored.sequence:
             summary.fold(stored)
 
@@ -277,6 +283,12 @@ class Runs:
             self.of_sites[site].append(started.run)
         if dataset is not None:
             self._classes.setdefault(started.run, (dataset.classes[:LISTED_CLASSES], len(dataset.classes)))
+
+    def replace_summary(self, run: str, events: Iterable[Stored]) -> None:
+        """Summarise a finished run anew, because some of its scores may be erased."""
+        self._summaries[run] = summary = RunSummary()
+        for stored in events:
+            summary.fold(stored)
 
     def finish_recall(self) -> None:
         """Mark all finished runs as read."""
@@ -294,7 +306,7 @@ class Runs:
                 name in self._with_visitors,
             )
             for name, run in sorted(self._summaries.items(), key=lambda item: item[1].sequence)
-            if run.started_at is not None and only in (None, name)
+            if run.started_at is not None and name not in self._deleted and only in (None, name)
         ]
 
     @property

@@ -189,7 +189,7 @@ MAX_JOINS = 1_000
 class UserJoined(Payload):
     """A real user, which keeps its examples, takes part in the run, or says why it cannot. Its latest event counts.
 
-    The run fails if all its users have a problem.
+    The run fails if all its users have a problem, unless one only lacks its operator's approval or holds back its data.
     """
 
     TYPE = "user.joined"
@@ -626,6 +626,33 @@ class RunFinished(Payload):
     rounds: int = Field(ge=0, description="number of rounds that have a model")
     final_model: Ref | None = Field(default=None, description="newest model of the run, if it is known")
     by: Person = optional("", "only in live runs at sites: who cancelled the run; empty if unknown")
+
+
+class SiteWithdrawn(Payload):
+    """The operator erases what a site has sent to this finished run. Models and pooled scores stay.
+
+    If the site had sent an update, the updates of all sites are erased.
+    """
+
+    TYPE = "site.withdrawn"
+    PUBLISHERS = (OPERATOR,)
+    user: UserToken = Field(description="name of the site")
+    first_round: RoundNumber = optional(0, "first round with an update of the site; 0 if there is none")
+
+
+MAX_HEIRS = 2_000
+"""Most runs, and most sites, that a ``run.deleted`` lists."""
+Heirs = Annotated[tuple[Name, ...], Field(max_length=MAX_HEIRS)]
+
+
+class RunDeleted(Payload):
+    """The operator erases this finished run. Its ``run.finished`` stays, and its name cannot be used again."""
+
+    TYPE = "run.deleted"
+    PUBLISHERS = (OPERATOR,)
+    continued_by: Heirs = optional((), "the runs at sites that began with one of its models")
+    sites: Heirs = optional((), "the sites that those models contain")
+    withdrawn: Heirs = optional((), "those of them that were withdrawn")
 
 
 class OpenRunsCheckpoint(Payload):

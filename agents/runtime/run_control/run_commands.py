@@ -26,6 +26,7 @@ from fedbus.agents.runtime.run_control.run_lookup import (
     find_models,
     find_run,
     first_event,
+    is_deleted,
 )
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import AnySources, StoredSources
@@ -41,7 +42,7 @@ REFUSAL_S = 3.0
 
 
 class RunNameTakenError(FedbusError):
-    """A run with this name exists. Events are kept forever, so choose another `--name`, or omit it."""
+    """A run with this name exists, or was deleted. Choose another `--name`, or omit it."""
 
     code = "run_exists"
 
@@ -204,6 +205,10 @@ async def check_free(bus: EventBus, run: str) -> None:
     Raises:
         RunNameTakenError: a run of this name exists.
     """
+    if await is_deleted(bus, run):
+        raise RunNameTakenError(
+            f"the name {run!r} belongs to a deleted run, and cannot be used again", hint="choose another --name"
+        )
     if (item := await first_event(bus, run)) is not None:
         raise RunNameTakenError(
             f"the name {run!r} is taken: {item.event.data.TYPE} of {item.time:%Y-%m-%d %H:%M:%S} UTC",

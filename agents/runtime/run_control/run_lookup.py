@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
     RoundPlanned,
+    RunDeleted,
     RunFinished,
     RunStarted,
 )
@@ -69,6 +70,8 @@ async def find_run(bus: EventBus, run: str) -> RunStarted:
         MalformedSubjectError: ``run`` is not a valid name of a run.
     """
     stored = await bus.find(events_of_type("run.started", valid_token(run)))
+    if await is_deleted(bus, run):
+        raise RunUnknownError(f"the run {run} was deleted", hint="fedbus run list shows all runs")
     if stored is None and await _has_lost_start(bus, run):
         raise RunStartLostError(
             f"run {run} has lost its first event: the broker's store is damaged", hint="start another run"
@@ -80,6 +83,11 @@ async def find_run(bus: EventBus, run: str) -> RunStarted:
             f"there is no run {run!r} on this bus", hint=f"{suggestion}fedbus run list shows all runs"
         )
     return stored.event.data
+
+
+async def is_deleted(bus: EventBus, run: str) -> bool:
+    """Return whether the deletion of a run has begun."""
+    return await bus.find(events_of_type(RunDeleted.TYPE, valid_token(run))) is not None
 
 
 async def _has_lost_start(bus: EventBus, run: str) -> bool:

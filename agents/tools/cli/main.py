@@ -101,6 +101,7 @@ RUN_COMMANDS = {
     "list": "fedbus.agents.tools.cli.run_list:run_list",
     "show": "fedbus.agents.tools.cli.run_list:run_show",
     "cancel": "fedbus.agents.tools.cli.run_list:run_cancel",
+    "delete": "fedbus.agents.tools.cli.deletion:run_delete",
 }
 
 

@@ -16,6 +16,7 @@ from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli import edge_site
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.deletion import withdraw
 from fedbus.agents.tools.cli.site_join import join
 from fedbus.agents.tools.cli.site_schema import schema
 from fedbus.bus.client import Bus
@@ -87,6 +88,8 @@ async def _revoke(bus: Bus, site: str, records: list[TokenRecord]) -> None:
         if record.site == site and record.revoked is None:
             await bus.tokens.revoke(record.id)
 
+
+app.command()(withdraw)
 
 for _command in (edge_site.prepare, edge_site.up):
     app.command(rich_help_panel="Edge sites, which join replaces")(_command)

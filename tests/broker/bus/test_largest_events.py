@@ -182,6 +182,8 @@ SPECIAL: dict[str, dict[str, Any]] = {
     "evaluation.failed": {"model": "f" * 64},
     "round.closed": {"reason": "deadline"},
     "round.failed": {"code": "strategy_failed"},
+    "site.withdrawn": {"first_round": 1_000_000},
+    "run.deleted": dict.fromkeys(("continued_by", "sites", "withdrawn"), (NAME,) * events.MAX_HEIRS),
     "runs.settled": {"sequence": MANY, "open": ({"run": NAME, "sequence": MANY},) * events.MAX_OPEN_RUNS},
 }
 

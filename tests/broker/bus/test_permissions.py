@@ -198,12 +198,13 @@ async def logged_in(server: EmbeddedServer, role: str) -> AsyncIterator[Refusal]
 @pytest.mark.parametrize("role", roles())
 async def test_no_agent_can_change_the_streams_or_delete_from_them(guarded: EmbeddedServer, role: str) -> None:
     forbidden = [f"$JS.API.STREAM.DELETE.{stream}" for stream in STREAM_NAMES]
-    forbidden += [f"$JS.API.STREAM.MSG.DELETE.{stream}" for stream in STREAM_NAMES]
+    erasable = {GC: [OBJECT_STREAM], OPERATOR: [OBJECT_STREAM, "EVENTS", "DLQ"]}.get(role, [])
+    forbidden += [f"$JS.API.STREAM.MSG.DELETE.{stream}" for stream in STREAM_NAMES if stream not in erasable]
     purges = [f"$JS.API.STREAM.PURGE.{stream}" for stream in STREAM_NAMES]
-    forbidden += [subject for subject in purges if not (role == GC and subject.endswith(OBJECT_STREAM))]
+    forbidden += [subject for subject in purges if not (erasable and subject.endswith(OBJECT_STREAM))]
     if role != OPERATOR:
         forbidden += [f"$JS.API.STREAM.UPDATE.{stream}" for stream in STREAM_NAMES]
-    if role != GC:
+    if not erasable:
         forbidden.append("deleted.upload")
     async with logged_in(guarded, role) as refusal:
         for subject in forbidden:
