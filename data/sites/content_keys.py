@@ -90,6 +90,26 @@ def row_keys(contents: Contents, names: Iterable[str]) -> Keys:
     return _mixed(keys + np.uint64(1))
 
 
+def exact_row_keys(contents: Contents) -> Keys:
+    """Return keys from all columns that also tell a gap from a zero, as a site's counts do."""
+    keys = row_keys(contents, contents)
+    for name in contents:
+        gaps = _gaps(contents.table.cells(name)).reshape(len(keys), -1)
+        keys += gaps.sum(axis=1, dtype=np.uint64) * text_keys([name])
+    return keys
+
+
+def paired_keys(first: Keys, second: Keys) -> Keys:
+    """Return one key for each pair, such as a photo and its class."""
+    return _mixed(first) + second
+
+
+def _gaps(cells: NDArray[Any] | Cells) -> NDArray[np.bool_]:
+    if isinstance(cells, Cells):
+        return cells.without(NONE).codes < 0
+    return np.isnan(cells) if cells.dtype.kind in "fM" else np.zeros(len(cells), bool)
+
+
 def _cell_keys(cells: NDArray[Any] | Cells, notation: Notation) -> Keys:
     """Return a key for each cell. A cell is read by itself, because one row can change the type of a whole column."""
     if not isinstance(cells, Cells):

@@ -20,8 +20,9 @@ from fedbus.data.tables.schema import SPREAD, ClassLabel, QuantityLabel
 from fedbus.data.wording import Note, count_of, listed, quoted
 
 REPAIR = (
-    "a site that has to change its data corrects its file, stops fedbus site join and starts it again, because it "
-    "sends its summary when it starts; then run fedbus site schema again"
+    'a site stops fedbus site join and starts it again with, say, --map "Alter=age" for a column or '
+    '--map "disease:1=yes" for a value; or it corrects its file, and then offers a new summary by itself; then run '
+    "fedbus site schema again"
 )
 """What sites and coordinator do about a conflict."""
 _LEVEL_REACH = 20

@@ -53,6 +53,7 @@ class SiteSource:
         findings: those that prepared data bring with them.
         whole_table: the table with the columns that the site leaves out, from which an earlier run may take its keys.
         has_unit_row: whether a row of units was removed from the top of the table. Earlier versions counted it.
+        unmapped: the data before ``--map``. They decide which rows are held out, so that a rule moves none.
     """
 
     data: SitePart
@@ -60,6 +61,7 @@ class SiteSource:
     findings: tuple[Finding, ...] = ()
     whole_table: Table | None = None
     has_unit_row: bool = False
+    unmapped: SiteSource | None = None
 
     @cached_property
     def contents(self) -> Contents:
@@ -69,6 +71,8 @@ class SiteSource:
 
     def divided(self, split: Split) -> Division:
         """Divide the data. Raise PreparationError if they are too few."""
+        if self.unmapped is not None:
+            return replace(self.unmapped.divided(split), source=self)
         if self.held_out is None and not isinstance(self.data, Mapping) and len(self.data) < FIFTH:
             raise PreparationError(
                 f"{len(self.data)} examples are too few to hold out a fifth", hint="add more examples"
@@ -126,11 +130,11 @@ class Division:
 
     def fingerprint(self) -> int:
         """Return a number that changes with the examples, but not with their order or their notation."""
-        source = self.source
-        fingerprints = [np.sort(self.keys + _label_keys(source.data)).tobytes()]
+        source = self.source.unmapped or self.source
+        fingerprints = [np.sort(self.keys + label_keys(source.data)).tobytes()]
         if source.held_out is not None:
             keys = source.keys_of(source.held_out, self.split)
-            fingerprints.append(np.sort(keys + _label_keys(source.held_out)).tobytes())
+            fingerprints.append(np.sort(keys + label_keys(source.held_out)).tobytes())
         return key_of(b" ".join(fingerprints))
 
 
@@ -140,7 +144,7 @@ def _at(data: Table | list[ImageSource] | Examples, rows: Rows) -> SitePart:
     return data.at(rows)
 
 
-def _label_keys(part: SitePart) -> Keys:
+def label_keys(part: SitePart) -> Keys:
     """Return the keys of labels that are not part of the examples' own keys."""
     if isinstance(part, Table | Mapping):
         return np.zeros(1, np.uint64)

@@ -120,7 +120,9 @@ class Federation:
         raise AssertionError("the feed has ended")
 
     def sent(self, name: str) -> list[dict]:
-        return [json.loads(line) for line in (self.folder / name / "sent.jsonl").read_text().splitlines()]
+        """Return the entries of a site's log that are messages."""
+        entries = map(json.loads, (self.folder / name / "sent.jsonl").read_text().splitlines())
+        return [entry for entry in entries if entry["to"]]
 
 
 def only(kind: type, events: list) -> list:

@@ -7,6 +7,7 @@ import logging
 import re
 import tomllib
 from collections.abc import Coroutine, Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 from urllib.parse import urlsplit
@@ -39,6 +40,14 @@ def join(
     show: Annotated[
         bool, typer.Option("--show", help="Print the summary of the data that it would send, and end.")
     ] = False,
+    ask: Annotated[
+        bool | None,
+        typer.Option(
+            "--ask/--no-ask",
+            help="Send nothing about the data before fedbus site approve. The site's folder remembers this.",
+            show_default=False,
+        ),
+    ] = None,
     held_out: Annotated[
         Path | None, typer.Option("--held-out", exists=True, help="Data for evaluation. Default: a fifth of --data.")
     ] = None,
@@ -48,6 +57,10 @@ def join(
     allow: Annotated[
         list[str] | None,
         typer.Option("--allow", metavar="COLUMN", help="Use this column although it looks like ids or free text."),
+    ] = None,
+    mapping: Annotated[
+        list[str] | None,
+        typer.Option("--map", metavar="OWN=NEW", help='Rename a column ("Alter=age") or a value ("disease:1=yes").'),
     ] = None,
     code: Annotated[
         str | None, typer.Option("--code", help="Train only with this Python file, or flower:FOLDER.")
@@ -79,6 +92,7 @@ def join(
 ) -> None:
     """Take part in a coordinator's runs until Ctrl-C. The site sends sums, updates and scores, and keeps its rows."""
     # Imported here, because the other commands of sites need no engine and no reader of files.
+    from fedbus.agents.tools.sites.data_watch import DataWatch
     from fedbus.agents.tools.sites.opening import first_summary, open_learner
     from fedbus.agents.tools.sites.service import serve_site
 
@@ -104,9 +118,10 @@ def join(
         node_config=read_node_config(node_config or ()),
         allowed=tuple(allow or ()),
     )
-    summary = first_summary(setup)
+    if mapping:
+        setup = _with_mapping(setup, tuple(mapping))
     if address is None:
-        typer.echo(summary or "Your own code reads the data, so the site sends no summary of them.")
+        typer.echo(first_summary(setup) or "Your own code reads the data, so the site sends no summary of them.")
         errors.print(
             "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
             f"round, and {'no scores' if keep_scores else 'sums of its scores'} (docs/guides/sites.md).",
@@ -114,9 +129,19 @@ def join(
         )
         return
     only_run = run and valid_token(run)
-    asyncio.run(
-        _until_signal(serve_site(address, setup, out, open_learner, summary=summary, policy=policy, only_run=only_run))
-    )
+    watch = DataWatch(setup, out, first_summary)
+    site = serve_site(address, setup, out, open_learner, data=watch, asks=ask, policy=policy, only_run=only_run)
+    asyncio.run(_until_signal(site))
+
+
+def _with_mapping(setup: SiteSetup, rules: tuple[str, ...]) -> SiteSetup:
+    """Return the setup with the rules of ``--map``, which must fit the data."""
+    from fedbus.agents.tools.sites.site_data import check_mapping
+    from fedbus.data.sites.mapping import new_names
+
+    setup = replace(setup, mapping=rules, allowed=new_names(setup.allowed, rules))
+    check_mapping(setup)
+    return setup
 
 
 def read_node_config(options: Iterable[str]) -> dict[str, bool | int | float | str]:

@@ -222,6 +222,9 @@ class StallDiagnosis:
             state, joined = states.get(name, "revoked"), view.real_users[name].joined
             if state == "revoked":
                 absent[name] = f"{PROBLEMS[state]}; for a new one: fedbus site invite {name}"
+            elif joined and joined.problem in ("undecided", "declined"):
+                away = f", and {PROBLEMS[state]}" if state == "away" else ""
+                absent[name] = f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
             elif joined and joined.problem:
                 absent[name] = f"{joined.reason}; its own log says what to correct"
             elif state == "away":

@@ -42,6 +42,8 @@ def check_options(setup: SiteSetup, process: CodeProcess) -> None:
     """Refuse the options that would have no effect on code that reads the data itself."""
     if setup.without:
         raise OwnCodeError("--without has no effect, because your code reads the data", hint="drop the columns there")
+    if setup.mapping:
+        raise OwnCodeError("--map has no effect, because your code reads the data", hint="change the names there")
     if setup.held_out and not process.call("describe")["reads_held_out"]:
         raise OwnCodeError(
             "--held-out has no effect, because your code reads the data and does not ask for it",

@@ -26,6 +26,7 @@ from fedbus.data.images.writing import ImageSource, Target, origin_of, prepare
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import labels_of, vectors_like
 from fedbus.data.preparing.text_examples import texts_of, texts_to_classify, windows
+from fedbus.data.sites.mapping import own_headers, value_changes
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import find_notation
@@ -47,6 +48,13 @@ class Encoder:
         self._graph = run.manifest if isinstance(run.manifest, ArtifactManifest) else None
         self._target: Target | None = None
         self._has_own_schema = False
+        self._note_mapped_values()
+
+    def _note_mapped_values(self) -> None:
+        self._run.own_values.unlink(missing_ok=True)
+        if changes := value_changes(self._source, self._setup.mapping):
+            sentence = f"the model knows only the values after --map, so replace in new rows too: {', '.join(changes)}"
+            write_atomically(self._run.own_values, sentence.encode())
 
     def examples(self, part: SitePart) -> Examples:
         """Return all examples of a part. Raise SiteProblemError or PreparationError if they do not fit the run."""
@@ -81,7 +89,7 @@ class Encoder:
         unknown = sorted(name for name in counts.keys() - {*classes} if counts[name] >= self._setup.min_count)
         if classes and unknown:
             message = f"this site has the class {listed(map(quoted, unknown))}, and the run only {listed(classes, 20)}"
-            raise SiteProblemError("unknown_class", message, hint=table_fit.SCHEMA_HINT)
+            raise SiteProblemError("unknown_class", message, hint=table_fit.MAP_HINT)
 
     def _prepared(self, examples: Examples) -> Examples:
         dataset = self._run.dataset
@@ -102,7 +110,8 @@ class Encoder:
         names = [*(column.name for column in schema.columns), schema.label.name, *filter(None, [schema.event])]
         table_fit.check_names_once(names)
         table_fit.check_allowed(self._source.contents, names, self._setup)
-        headers = [*table.columns]
+        in_file = own_headers(self._source, self._setup.mapping)
+        headers = [in_file.get(name, name) for name in table.columns]
         table = table_fit.with_columns(table, names, self._setup)
         # A part alone may not show how the site writes numbers and dates.
         notation = find_notation(table, names, usual=self._source.contents.notation)

@@ -54,6 +54,7 @@ class SiteSetup:
         node_config: values for ``context.node_config`` of a Flower app. An empty text removes a default.
         secret: goes into every seed of its own code. A rehearsal has none.
         allowed: columns that it describes and trains on although they look like ids or free text.
+        mapping: the rules of ``--map``. ``without`` has the names from before them, and ``allowed`` those after them.
     """
 
     data: Path
@@ -66,6 +67,7 @@ class SiteSetup:
     node_config: Mapping[str, bool | int | float | str] = field(default_factory=dict, hash=False)
     secret: bytes = field(default=b"", repr=False)
     allowed: tuple[str, ...] = ()
+    mapping: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -92,6 +94,11 @@ class SiteRun:
     def own_schema(self) -> Path:
         """The file with the run's schema in the notation of the site's table, once fedbus has read that table."""
         return self.folder / "own-schema.json"
+
+    @property
+    def own_values(self) -> Path:
+        """The file with a sentence for the exported model on the values that ``--map`` has replaced, if any."""
+        return self.folder / "own-values.txt"
 
     @property
     def own_findings(self) -> Path:

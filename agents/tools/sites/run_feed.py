@@ -124,7 +124,7 @@ class RunFeed:
         self.events.restore(stored)
         self._newest_id = stored.event.id
         match data := stored.event.data:
-            case RunStarted():
+            case RunStarted() if self.started is None:
                 self.started = data
                 self.start_id = stored.event.id
                 self.unscored[0] = data.base_model

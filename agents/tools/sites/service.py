@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import logging
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
@@ -19,7 +18,7 @@ from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.real_users import SiteRuns
+from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteRuns
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.gateway_connection import (
@@ -31,11 +30,17 @@ from fedbus.agents.runtime.gateway_connection import (
     http_client,
     patiently,
 )
-from fedbus.agents.tools.sites.connection import SENT_LOG, SiteClient, SiteGateway
-from fedbus.agents.tools.sites.followed_run import WORK, FollowedRun, SiteContext
+from fedbus.agents.tools.sites.audit import SENT_LOG
+from fedbus.agents.tools.sites.connection import SiteClient, SiteGateway, SiteUpload
+from fedbus.agents.tools.sites.consent import PausedError
+from fedbus.agents.tools.sites.context import SiteContext
+from fedbus.agents.tools.sites.data_watch import DataWatch
+from fedbus.agents.tools.sites.followed_run import WORK, FollowedRun
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.run_feed import RunRewoundError
 from fedbus.agents.tools.sites.seed_secret import with_secret
+from fedbus.agents.tools.sites.study_book import OPEN, StudyBook
+from fedbus.agents.tools.sites.summary_offer import SummaryOffer
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.process.files import try_lock
 from fedbus.bus.process.logs import without_login
@@ -78,6 +83,9 @@ class _Runs:
         """Await work on a run, and forget the run if the coordinator has lost some or all of its events."""
         try:
             await work
+        except PausedError:
+            del self._runs[name]
+            self.followed(name)
         except RunRewoundError:
             log.warning("%s: the coordinator has gone back to an earlier state, and the site continues there", name)
             del self._runs[name]
@@ -85,6 +93,7 @@ class _Runs:
         except RequestRefusedError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
+            self._site.book.note_progress(name, "gone from the server", is_over=True)
             if self._runs.pop(name).feed.started is not None:
                 log.warning("%s: the coordinator does not have this run any more", name)
 
@@ -96,6 +105,10 @@ class _Runs:
         run = self._runs[name]
         finished = await run.follow()
         self._left.add(name)
+        if ended := run.feed.finished:
+            self._site.book.note_progress(name, ended.status, is_over=True)
+        elif run.problem:
+            self._site.book.note_progress(name, PROBLEMS[run.problem.problem])
         if name == self._site.only_run:
             if finished and finished.status == "failed":
                 raise SiteProblemError("failed", f"the run {name} has failed: {finished.reason}")
@@ -104,6 +117,9 @@ class _Runs:
             hint = f" ({problem.hint})" if problem.hint else ""
             log.error("%s: %s%s", name, problem.message, hint)
             log.error("%s: this site stays out of the run until you start the site again", name)
+
+    def takes_part(self, run: str) -> bool:
+        return run in self._runs and self._runs[run].takes_part
 
     def keep(self, data: bytes) -> None:
         self._site.objects.keep(data)
@@ -117,7 +133,9 @@ class _Runs:
 
         while True:
             with contextlib.suppress(RunRewoundError):
-                return await self.followed(task.run).train(task, check)
+                run = self.followed(task.run)
+                upload = await run.train(task, check)
+                return SiteUpload(**vars(upload), check=run.check_consent)
             await asyncio.sleep(FIRST_PAUSE_S)
             check()
 
@@ -132,7 +150,8 @@ async def serve_site(
     folder: Path,
     open_learner: Callable[[SiteSetup, SiteRun], Learner],
     *,
-    summary: bytes | None = None,
+    data: DataWatch,
+    asks: bool | None = None,
     policy: ClientPolicy | None = None,
     only_run: str | None = None,
 ) -> None:
@@ -140,7 +159,7 @@ async def serve_site(
 
     Args:
         folder: gets the log of all messages, and a folder for each run.
-        summary: the counts and sums of the site's data as JSON, unless only its own code can read them.
+        asks: whether each study needs the operator's approval. By default, as at the last start in this folder.
 
     Raises:
         GatewayRefusedError: the token is wrong or revoked, or the address has no gateway for sites.
@@ -151,24 +170,45 @@ async def serve_site(
         sent = stack.enter_context((folder / SENT_LOG).open("a", encoding="utf-8"))
         if not try_lock(sent.fileno()):
             raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
+        _choose_asking(StudyBook(folder), asks)
         setup = with_secret(setup, folder)
         gateway = SiteGateway(await stack.enter_async_context(http_client(address)), sent)
         objects = ClientObjects(address, default_cache())
         stack.push_async_callback(objects.close)
         listed = await _introduce(gateway)
         site = SiteContext(
-            listed.site, setup, folder, policy or ClientPolicy(), only_run, gateway, objects, open_learner
+            name=listed.site,
+            coordinator=without_login(address.url),
+            setup=setup,
+            folder=folder,
+            policy=policy or ClientPolicy(),
+            only_run=only_run,
+            gateway=gateway,
+            objects=objects,
+            open_learner=open_learner,
+            data=data,
         )
         try:
-            await _send_summary(gateway, listed, summary)
-            log.info("%s is connected to %s, and waits for runs", site.name, without_login(address.url))
-            await _take_part(address, site, listed, summary)
+            await data.begin()
+            offer = SummaryOffer(site, listed)
+            await offer.update()
+            log.info("%s is connected to %s, and waits for runs", site.name, site.coordinator)
+            await _take_part(address, site, listed, offer)
         except _Done:
             return
         except RequestRefusedError as error:
             raise GatewayRefusedError(error.message, hint=_NEW_TOKEN if error.concerns_token else "") from None
         except TokenRefusedError as error:
             raise GatewayRefusedError(error.message, hint=_NEW_TOKEN) from None
+
+
+def _choose_asking(book: StudyBook, asks: bool | None) -> None:
+    if asks is not None:
+        book.set_asking(asks)
+    if not book.asks:
+        log.info("this site takes part in every study that you have not refused; to approve each one first, add --ask")
+    elif asks is None:
+        log.info("this site asks before each study, as it did before in this folder; --no-ask ends that")
 
 
 async def _introduce(gateway: SiteGateway) -> SiteRuns:
@@ -196,22 +236,25 @@ async def _introduce(gateway: SiteGateway) -> SiteRuns:
         await asyncio.sleep(2 * POLL_S)
 
 
-async def _take_part(address: Address, site: SiteContext, listed: SiteRuns, summary: bytes | None) -> None:
+async def _take_part(address: Address, site: SiteContext, listed: SiteRuns, offer: SummaryOffer) -> None:
     """Train and follow the site's runs until an error or ``_Done`` is raised."""
     try:
         async with asyncio.TaskGroup() as group:
             runs = _Runs(site, group)
             group.create_task(SiteClient(address, site.name, runs, site.gateway, runs.log_rejection).run())
+            group.create_task(site.data.watch())
+            group.create_task(offer.serve())
             # These runs may have ended while the site was away, and it still gets their models.
             unfinished = [path.parent.name for path in site.folder.glob(f"*/{WORK}*")]
+            unfinished += [each.name for each in site.book.requests() if each.progress == OPEN]
             for name in [site.only_run] if site.only_run else unfinished:
                 runs.followed(name)
-            await _watch_list(site.gateway, runs, listed, summary)
+            await _watch_list(site.gateway, runs, listed, offer)
     except BaseExceptionGroup as failures:
         raise_first(failures)
 
 
-async def _watch_list(gateway: SiteGateway, runs: _Runs, listed: SiteRuns, summary: bytes | None) -> None:
+async def _watch_list(gateway: SiteGateway, runs: _Runs, listed: SiteRuns, offer: SummaryOffer) -> None:
     """Follow each run that the gateway lists, until cancelled."""
     while True:
         for name in listed.runs[:MAX_RUNS]:
@@ -223,9 +266,4 @@ async def _watch_list(gateway: SiteGateway, runs: _Runs, listed: SiteRuns, summa
         listed = await patiently(partial(gateway.site_runs, waits=True))
         if listed.runs != runs_before or gateway.failures != failures_before:
             runs.review(listed.runs)
-        await _send_summary(gateway, listed, summary)
-
-
-async def _send_summary(gateway: SiteGateway, listed: SiteRuns, summary: bytes | None) -> None:
-    if summary is not None and listed.summary != hashlib.sha256(summary).hexdigest():
-        await gateway.send_summary(summary)
+        offer.compare_with(listed)

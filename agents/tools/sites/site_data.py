@@ -28,6 +28,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.preparing.options import HELD_OUT_SHARE, SourceOptions
 from fedbus.data.sites.known_sides import on_known_sides
+from fedbus.data.sites.mapping import check_values, mapped
 from fedbus.data.sites.merging import merge
 from fedbus.data.sites.source import SiteSource, open_source
 from fedbus.data.sites.split import Rows, halves_by_content
@@ -36,7 +37,7 @@ from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, one_line
 
 log = logging.getLogger(__name__)
-_OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow)[a-z]")
+_OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow|map\b)[a-z]")
 """Finds advice of the readers that only `fedbus data prepare` can follow."""
 _PLAIN_HINT = "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31"
 
@@ -73,6 +74,12 @@ def summary_of(setup: SiteSetup) -> bytes:
         message = f"the summary of {setup.data} has more than {MAX_SITE_BYTES >> 20} MiB"
         raise SiteProblemError("unfit_data", message, hint="leave columns out with --without, or raise --min-count")
     return content
+
+
+def check_mapping(setup: SiteSetup) -> None:
+    """Raise SiteProblemError if ``--map`` names a value that the data lack."""
+    with opened_data(setup) as (source, _):
+        check_values(source, setup.mapping)
 
 
 def merged_schema(
@@ -192,7 +199,7 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
 
     try:
         with open_source(setup.data, setup.held_out, setup.without, note) as source:
-            yield source, note
+            yield mapped(source, setup.mapping, setup.allowed), note
     except FedbusError as error:
         if type(error).__module__ != errors.__name__:
             raise

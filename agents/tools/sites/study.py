@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import file_names, flat
+from fedbus.agents.tools.sites.audit import SHOWN_DIGEST
 from fedbus.agents.tools.sites.learner import SiteRun
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column
 from fedbus.data.wording import count_of, one_line, quoted, some_of
 
 SHOWN_NAMES = 20
 """Most classes of a label, or categories of a column, that the log names. It counts the others."""
-SHOWN_DIGEST = 12
-"""Characters of a digest, as in all other messages."""
 _DESCRIBED_ELSEWHERE = frozenset({"code_digest", "images_per_user", "kind", "labelling", "users"})
 """Settings that the line about the model covers, or that have no effect at sites."""
 _UNUSED_OR_LONG = ("training.augmentation.", "quorum.grace_s", "quorum.extensions")
@@ -26,29 +25,30 @@ _OF_FITS = ("sites", "quorum.", "protection.", "skip_alone")
 
 def describe_study(run: SiteRun) -> list[str]:
     """Return a line each for the label, the columns, the model and the settings. No text of the run can add a line."""
-    lines = [*_data_lines(run.dataset), _model_line(run), _settings_line(run.started.config)]
+    lines = [*data_lines(run.dataset, _names), model_line(run), settings_line(run.started.config)]
     return [one_line(line) for line in lines]
 
 
-def _data_lines(dataset: RunDataset) -> Iterator[str]:
+def data_lines(dataset: RunDataset, names: Callable[[Sequence[str]], str]) -> Iterator[str]:
+    """Yield the line about the label, and that about the columns. ``names`` lists the classes."""
     table, examples = dataset.table, dataset.examples
     if table is not None:
-        values = _names(table.label.classes) if isinstance(table.label, ClassLabel) else "a quantity"
+        values = names(table.label.classes) if isinstance(table.label, ClassLabel) else "a quantity"
         if table.event:
-            values = f"the time until the event {quoted(table.event)}"
-        yield f"label: {quoted(table.label.name)} ({values})"
+            values = f"the time until the event {table.event!r}"
+        yield f"label: {table.label.name!r} ({values})"
         yield f"columns: {', '.join(_column_text(column) for column in table.columns)}"
     elif examples is None:
         yield "label and columns: the site's own code chooses them"
     elif examples.kind == "images":
-        yield f"label: the class of each photo ({_names(examples.classes)})"
+        yield f"label: the class of each photo ({names(dataset.classes)})"
         yield "columns: none; the model reads the photos"
     elif examples.kind == "texts":
-        yield f"label: {quoted(examples.label)} ({_names(examples.classes)})"
-        yield f"columns: {quoted(examples.text)} (text)"
+        yield f"label: {examples.label!r} ({names(dataset.classes)})"
+        yield f"columns: {examples.text!r} (text)"
     else:
         yield "label: the next token of each text"
-        yield f"columns: {quoted(examples.text)} (text), if the texts are in a table"
+        yield f"columns: {examples.text!r} (text), if the texts are in a table"
 
 
 def _column_text(column: Column) -> str:
@@ -56,11 +56,12 @@ def _column_text(column: Column) -> str:
     return f"{quoted(column.name)} ({values})"
 
 
-def _names(names: tuple[str, ...]) -> str:
+def _names(names: Sequence[str]) -> str:
     return some_of([quoted(name) for name in names], SHOWN_NAMES)
 
 
-def _model_line(run: SiteRun) -> str:
+def model_line(run: SiteRun) -> str:
+    """Return the model, and whose code trains it."""
     started = run.started
     if started.config.fit:
         return (
@@ -73,7 +74,7 @@ def _model_line(run: SiteRun) -> str:
     return f"model: {model}, trained by a graph from the coordinator"
 
 
-def _settings_line(config: RunConfig) -> str:
+def settings_line(config: RunConfig) -> str:
     """Return the settings with the names of run files. The coordinator's values for own code come first."""
     settings = dict(flat(file_names(config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE)))))
     if not config.code_digest:

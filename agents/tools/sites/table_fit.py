@@ -34,6 +34,7 @@ from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import listed, quoted
 
 SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
+MAP_HINT = f"if only the name differs, join again with --map; otherwise {SCHEMA_HINT}"
 _ANY_WORD = Content("words", np.empty(0), Cells(["word"], np.zeros(1, np.int64)))
 """Stands for a prepared column of words. Its cells are gone, so only its name can show that it has ids."""
 
@@ -46,7 +47,7 @@ def with_columns(table: Table, names: Sequence[str], setup: SiteSetup) -> Table:
         if folded(name) in withheld:
             raise _missing(name, "--without leaves it out", SCHEMA_HINT)
         if name not in table.columns:
-            raise _missing(name, f"{table.source} has {table.names}", SCHEMA_HINT)
+            raise _missing(name, f"{table.source} has {table.names}", MAP_HINT)
     return table
 
 

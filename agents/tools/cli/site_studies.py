@@ -1,0 +1,109 @@
+"""``fedbus site studies``, ``approve`` and ``refuse``: read and decide at a site. They need only its folder."""
+
+from __future__ import annotations
+
+import textwrap
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.sites.audit import SHOWN_DIGEST, check_site_folder
+from fedbus.agents.tools.sites.study_book import SUMMARY, Decision, Request, StudyBook
+from fedbus.data.wording import one_line
+
+Folder = Annotated[Path, typer.Option("--out", "-o", file_okay=False, help="The site's folder, as in site join.")]
+Study = Annotated[str, typer.Argument(metavar="NAME", help=f"Name of a run, or {SUMMARY} for the summary of the data.")]
+
+
+def studies(name: Study = "", out: Folder = Path()) -> None:
+    """At a site: list what it was asked, or show one study in full."""
+    book = _book_in(out)
+    if name:
+        _print_study(book, book.named(name))
+    else:
+        _print_table(book)
+    _print_held_back(book)
+
+
+def approve(name: Study, out: Folder = Path()) -> None:
+    """At a site: take part in a study with exactly the content that it has now."""
+    book = _book_in(out)
+    request = book.named(name)
+    if request.is_over:
+        raise WrongUsageError(f"{name} is over ({request.progress})", hint="ask the coordinator for a new run")
+    if book.may_be_mistaken(request):
+        message = f"{name} has changed, and you have not seen it since then, so nothing was approved"
+        raise WrongUsageError(message, hint=f"read it first: {book.command('studies', name)}")
+    book.decide(request, approves=True)
+    typer.echo(f"approved {name} (content {request.digest[:SHOWN_DIGEST]}); the site goes on whenever it is running")
+    typer.echo(f"to take that back: {book.command('refuse', name)}")
+    _print_held_back(book)
+
+
+def refuse(name: Study, out: Folder = Path()) -> None:
+    """At a site: send nothing more for a study, even if it is running."""
+    book = _book_in(out)
+    book.decide(book.named(name), approves=False)
+    typer.echo(f"refused {name}; nothing more leaves for it, and the coordinator keeps what it already has")
+
+
+def _book_in(folder: Path) -> StudyBook:
+    check_site_folder(folder)
+    return StudyBook(folder)
+
+
+def _print_table(book: StudyBook) -> None:
+    requests = book.requests()
+    table = plain_table(("study", "asked by", "on", "decision", "state"))
+    for request in requests:
+        table.add_row(request.name, request.by, f"{request.time:%Y-%m-%d}", _decision(book, request), request.progress)
+    console.print(table if requests else "no study has reached this site yet")
+    waiting = [request for request in requests if not request.is_over and book.verdict(request) == "undecided"]
+    if waiting:
+        typer.echo(f"next: {book.command('studies', waiting[0].name)}")
+    if not book.asks:
+        typer.echo("this site takes part without asking; to approve each study first, join with --ask")
+
+
+def _decision(book: StudyBook, request: Request) -> str:
+    verdict = book.verdict(request)
+    decision = book.load(request.name, Decision)
+    if decision and verdict in ("approved", "declined"):
+        return f"{'approved' if decision.approves else 'refused'} by {decision.by}"
+    if request.is_over:
+        return "none"
+    return "waits for you" if verdict == "undecided" else "not needed"
+
+
+def _print_study(book: StudyBook, request: Request) -> None:
+    name = request.name
+    state = "; ".join(filter(None, (f"decision: {_decision(book, request)}", request.progress)))
+    _print(f"{name} of {request.time:%Y-%m-%d %H:%M} UTC (content {request.digest[:SHOWN_DIGEST]}); {state}")
+    if request.replaces:
+        _print("note: it replaces other content of this name, or your site's options have changed")
+    if request.renewals:
+        _print("note: it has had all the answers that you approved, and a new approval allows as many again")
+    for line in request.lines:
+        _print(line)
+    if name == SUMMARY:
+        for line in book.content_file(request).read_text("utf-8").split("\n"):
+            _print(line)
+    else:
+        typer.echo(f"every detail, such as ranges and scales: {book.content_file(request)}")
+    book.note_shown(request)
+    if not request.is_over:
+        typer.echo(f"to decide: {book.command('approve', name)}, or {book.command('refuse', name)}")
+
+
+def _print_held_back(book: StudyBook) -> None:
+    if book.held_back:
+        typer.echo(one_line(f"the site holds back its data: {book.held_back}"))
+
+
+def _print(line: str) -> None:
+    """Indent the rest of a long line, so that no text of the coordinator can pose as a line of its own."""
+    typer.echo(textwrap.fill(one_line(line), console.width, subsequent_indent="    ", break_on_hyphens=False))

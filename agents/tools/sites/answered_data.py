@@ -1,0 +1,135 @@
+"""Remember each version of its data on which a site has answered, as a keyed hash for each row.
+
+The difference between two answers describes the rows that differ. If these are few, it reveals them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import secrets
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+from zipfile import BadZipFile
+
+import numpy as np
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.sites.learner import SiteSetup
+from fedbus.bus.process.files import replacing
+from fedbus.data.sites.content_keys import Keys
+from fedbus.data.sites.mapping import new_names
+from fedbus.data.sites.source import open_source
+from fedbus.data.sites.versions import compared_columns, differing_rows, version_keys
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import count_of
+
+ANSWERED = ".answered"
+"""The folder in a site's folder that has the key, and a file for each version."""
+_KEY = "key"
+_KEY_BYTES = 32
+_PARTS = ("data", "held_out")
+
+
+class _Hashed(NamedTuple):
+    """The hashes of the data and of separate held-out data, made from these columns."""
+
+    columns: tuple[str, ...]
+    parts: list[Keys | int]
+
+
+@dataclass
+class ComparedRows:
+    """A version of the data beside the earlier ones.
+
+    Attributes:
+        too_close: the number of differing rows, for the file of each earlier version that differs by too few.
+    """
+
+    folder: Path
+    key: bytes = field(repr=False)
+    own: _Hashed
+    min_count: int
+    too_close: dict[Path, int]
+
+    def __post_init__(self) -> None:
+        digest = hashlib.sha256(json.dumps(self.own.columns).encode())
+        for part in self.own.parts:
+            digest.update(hashlib.sha256(np.asarray(part).tobytes()).digest())
+        self._path = self.folder / f"{digest.hexdigest()}.npz"
+
+    def objection(self) -> str:
+        """Return why the site must not answer on these rows and what to do, or an empty text."""
+        for path, count in self.too_close.items():
+            try:
+                answered = datetime.fromtimestamp(path.stat().st_mtime, UTC)
+            except FileNotFoundError:
+                continue
+            return (
+                f"they differ by only {count_of(count, 'row')} from those on which it answered on "
+                f"{answered:%Y-%m-%d}, and the difference of two answers would reveal that change. Restore the earlier "
+                f"data, or add, remove or edit at least {self.min_count} rows (--min-count); the site then goes on by "
+                f"itself. To accept the risk instead, delete {self.folder.absolute()}"
+            )
+        return ""
+
+    def remember(self) -> None:
+        """Record that the site answers on these rows. Call it before anything about them leaves."""
+        if self._path.exists():
+            return
+        self.folder.mkdir(mode=0o700, exist_ok=True)
+        with replacing(self.folder / _KEY, mode=0o600) as file:
+            file.write(self.key)
+        data, held_out = self.own.parts
+        with replacing(self._path, mode=0o600) as file:
+            np.savez(file, columns=np.array(self.own.columns, str), data=data, held_out=held_out)
+
+
+def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
+    """Read the data as they are before ``--map``, and compare them with each version on which the site has answered.
+
+    Raises:
+        WrongUsageError: the record of the versions is damaged. The readers of files raise their own errors.
+    """
+    folder = site_folder / ANSWERED
+    key, earlier = _read_record(folder)
+    with open_source(setup.data, setup.held_out, setup.without, lambda sentence: None) as source:
+        headers = source.data.columns if isinstance(source.data, Table) else {}
+        names = zip(headers, new_names(headers, setup.mapping), strict=True)
+        own_columns = compared_columns(source, [own for own, new in names if new in setup.allowed])
+        # Each version is compared on its own columns, so that a new column hides no new row.
+        selections = {own_columns, *(version.columns for version in earlier.values())}
+        now = {columns: [_hashed(keys, key) for keys in version_keys(source, columns)] for columns in selections}
+    too_close = {}
+    for path, version in earlier.items():
+        for count in map(differing_rows, version.parts, now[version.columns]):
+            if 0 < count < setup.min_count:
+                too_close[path] = count
+    return ComparedRows(folder, key, _Hashed(own_columns, now[own_columns]), setup.min_count, too_close)
+
+
+def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
+    if isinstance(keys, int):
+        return keys
+    hashes = b"".join(hashlib.blake2s(key.to_bytes(8), key=secret, digest_size=8).digest() for key in keys.tolist())
+    return np.sort(np.frombuffer(hashes, "<u8"))
+
+
+def _read_record(folder: Path) -> tuple[bytes, dict[Path, _Hashed]]:
+    try:
+        versions = {path: _read_version(path) for path in folder.glob("*.npz")}
+        key = (folder / _KEY).read_bytes() if versions else secrets.token_bytes(_KEY_BYTES)
+        if len(key) != _KEY_BYTES:
+            raise ValueError("its key has another length")
+    except (OSError, ValueError, KeyError, EOFError, BadZipFile) as error:
+        hint = "restore it from a backup, or delete it; the site then forgets on which data it has answered"
+        raise WrongUsageError(f"{folder.absolute()} is damaged: {error}", hint=hint) from None
+    return key, versions
+
+
+def _read_version(path: Path) -> _Hashed:
+    with np.load(path) as saved:
+        parts = [saved[name] for name in _PARTS]
+        return _Hashed(tuple(saved["columns"].tolist()), [part if part.ndim else int(part) for part in parts])

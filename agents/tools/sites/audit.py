@@ -1,0 +1,121 @@
+"""Note requests and decisions in a site's log, beside the messages that it has sent, and read it for an auditor.
+
+A note has an empty ``to`` and ``message``, so a program that reads only the messages can pass over it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Literal
+
+from fedbus.agents.core.schemas.real_users import PROBLEMS, WITHHELD
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.data.wording import count_of, one_line
+
+SENT_LOG = "sent.jsonl"
+SHOWN_DIGEST = 12
+"""Characters of a digest, as in all other messages."""
+NoteKind = Literal["asked", "approved", "refused", "ended", "asks", "does_not_ask", "held_back", "released"]
+_NOTES: dict[NoteKind, str] = {
+    "asked": "{study}: asked by {by} (content {digest})",
+    "approved": "{study}: approved by {by} (content {digest})",
+    "refused": "{study}: refused by {by} (content {digest})",
+    "ended": "{study}: ended",
+    "asks": "{by} has set the site to ask before each study",
+    "does_not_ask": "{by} has set the site to take part without asking",
+    "held_back": "held back its data",
+    "released": "stopped holding back its data",
+}
+_ROUTINE_FRAMES = ("ready", "progress", "upload.commit")
+"""Frames that only ask for a task, or belong to an update that has a line of its own."""
+
+
+def write_note(
+    folder: Path, kind: NoteKind, *, study: str = "", by: str = "", digest: str = "", lines: Sequence[str] = ()
+) -> None:
+    """Add a note to the log. It takes one write, because the site and its operator's commands both append."""
+    entry = {"time": datetime.now(UTC).isoformat(timespec="seconds"), "to": "", "message": {}}
+    note = {"note": kind, "study": study, "by": by, "digest": digest, "lines": lines}
+    with (folder / SENT_LOG).open("a+b") as file:
+        # A crash can leave half a line.
+        is_mid_line = file.tell() > 0 and os.pread(file.fileno(), 1, file.tell() - 1) != b"\n"
+        text = "\n" * is_mid_line + json.dumps({**entry, **note}, ensure_ascii=False) + "\n"
+        file.write(text.encode(errors="replace"))
+
+
+def check_site_folder(folder: Path) -> None:
+    """Raise WrongUsageError unless a site has run in this folder."""
+    if not (folder / SENT_LOG).is_file():
+        hint = "go to the folder of fedbus site join, or name it with --out"
+        raise WrongUsageError(f"no site has run in {folder.absolute()}", hint=hint)
+
+
+def audit_lines(folder: Path) -> Iterator[str]:
+    """Yield what a site was asked, has decided and has sent, oldest first. Raise WrongUsageError for another folder."""
+    check_site_folder(folder)
+    with (folder / SENT_LOG).open(encoding="utf-8", errors="replace") as lines:
+        for number, line in enumerate(lines, 1):
+            try:
+                yield from map(one_line, _entry_lines(json.loads(line)) if line.strip() else ())
+            except (ValueError, KeyError, TypeError, AttributeError):
+                yield f"line {number} of {SENT_LOG} is damaged, or from a later version of fedbus"
+
+
+def _entry_lines(entry: dict[str, Any]) -> list[str]:
+    if "note" in entry:
+        text = _NOTES[entry["note"]].format_map(entry | {"digest": entry["digest"][:SHOWN_DIGEST]})
+    elif entry["to"] == "/ws":
+        text = _frame_text(entry)
+    else:
+        text = _message_text(entry["to"], entry["message"])
+    if not text:
+        return []
+    time = datetime.fromisoformat(entry["time"])
+    return [f"{time:%Y-%m-%d %H:%M:%S} UTC  {text}", *(f"    {line}" for line in entry.get("lines", ()))]
+
+
+def _message_text(path: str, message: dict[str, Any]) -> str:
+    match path:
+        case "/site/summary":
+            names = ", ".join(column["name"] for column in message.get("columns", ()))
+            return f"sent the summary of its data (columns: {names or 'none'})"
+        case "/site/status":
+            state = WITHHELD[message["withheld"]] if message.get("withheld") else "is not withheld"
+            budget = f", and its privacy budget: {json.dumps(message['budget'])}" if message.get("budget") else ""
+            return f"told the coordinator that the summary {state}{budget}"
+        case "/site/joined" if message.get("problem"):
+            return f"{message['run']}: told the coordinator that {PROBLEMS[message['problem']]}"
+        case "/site/joined":
+            counts = f", and sent its number of examples ({message['examples']:,})" if message.get("examples") else ""
+            return f"{message['run']}: joined{counts}"
+        case "/site/evaluations":
+            return _scores_text(message["event"])
+    return f"sent a message to {path}"
+
+
+def _scores_text(event: dict[str, Any]) -> str:
+    if event.get("problem"):
+        what = f"no scores, because {PROBLEMS[event['problem']]}"
+    else:
+        what = f"scores on {count_of(event.get('examples') or 0, 'example')}"
+    description = "; sent a description of its rows" if event.get("description") else ""
+    return f"{event['run']}: round {event['round']}: sent {what}{description}"
+
+
+def _frame_text(entry: dict[str, Any]) -> str:
+    message = entry["message"]
+    if "sha256" in message:
+        task = f"{entry['run']}: round {entry['round']}: " if "run" in entry else ""
+        return f"{task}sent an update of {message['size']:,} bytes (SHA-256 {message['sha256'][:SHOWN_DIGEST]})"
+    match message["type"]:
+        case "hello":
+            return f"connected as {message['client']}"
+        case "leave":
+            return "disconnected"
+        case "task.failed":
+            return f"returned a task, because {message['reason']}"
+    return "" if message["type"] in _ROUTINE_FRAMES else f"sent the message {message['type']}"

@@ -1,0 +1,135 @@
+"""Hold a run to what the site's operator has approved: its content, each task's settings, and the number of answers."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import math
+from collections.abc import Iterator, Sequence
+
+from fedbus.agents.client.trainer import TaskGivenUpError
+from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.rounds.plan import learning_rate_of, round_spec
+from fedbus.agents.core.rounds.user_selection import round_since_origin
+from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned
+from fedbus.agents.core.schemas.protection import Statement
+from fedbus.agents.core.schemas.real_users import Waiting
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.tools.sites.learner import SiteProblemError
+from fedbus.agents.tools.sites.study_book import Answers, Request, StudyBook
+from fedbus.bus.schemas.values import Ref
+
+DECISION_EVERY_S = 0.25
+"""Seconds between two looks for a new decision. The site also looks just before it sends anything."""
+_FREE_IN_A_ROUND = ("control", "sums", "protection", "learning_rate")
+"""Fields of a task's settings that follow from earlier rounds, or that have a check of their own."""
+_ROUNDING = 1e-6
+"""Relative difference that two machines may have in a computed setting."""
+log = logging.getLogger(__name__)
+
+
+class PausedError(TaskGivenUpError):
+    """The site must not send what it was working on, because its operator's decision or its data have changed."""
+
+
+class Consent:
+    """The operator's present decision on one request."""
+
+    def __init__(self, book: StudyBook, request: Request) -> None:
+        self._book = book
+        self._request = request
+
+    @property
+    def lacking(self) -> Waiting | None:
+        """Why the site must not answer now, if it must not."""
+        match verdict := self._book.verdict(self._request):
+            case "undecided" | "declined":
+                return verdict
+        return None
+
+    def check(self) -> None:
+        """Raise PausedError unless the site may answer now."""
+        if self.lacking:
+            raise PausedError("the study has no approval")
+
+    def explain(self, waiting: Waiting) -> None:
+        """Log what the request waits for."""
+        name = self._request.name
+        if waiting == "undecided":
+            log.info("%s: waits for your decision; read it: %s", name, self._book.command("studies", name))
+        elif waiting == "declined":
+            log.info("%s: is refused, so the site sends nothing for it", name)
+        else:
+            log.info("%s: waits until the site can use its changed data", name)
+
+    def admit_task(self, started: RunStarted, task: TaskAssigned, spec: TaskSpec, helpers: Sequence[Statement]) -> None:
+        """Count a task. Raise SiteProblemError if it departs from an approved run, or PausedError for one too many."""
+        if self._is_unasked():
+            return
+        _check_round(started, task.round)
+        if departures := [*_task_departures(started, task, spec), *_mask_departures(started, spec, helpers)]:
+            raise _unapproved(f"the task of round {task.round} differs from the study in: {', '.join(departures)}")
+        question = task.model_dump_json(include={"round", "spec", "seed", "state"})
+        self._count("updates", question, started.config.rounds)
+
+    def admit_model(self, started: RunStarted, number: int, model: Ref) -> None:
+        """Count a model that the site is asked to score. Raise as ``admit_task`` does."""
+        if self._is_unasked():
+            return
+        _check_round(started, number)
+        self._count("scores", f"{number} {model.sha256}", started.config.rounds + 1)
+
+    def _is_unasked(self) -> bool:
+        self.check()
+        return self._book.verdict(self._request) == "unasked"
+
+    def _count(self, kind: str, question: str, most: int) -> None:
+        """Count each question once. A coordinator who goes back to a backup has new ones, and may need more."""
+        request = self._request
+        answers = self._book.load(request.name, Answers)
+        if answers is None or answers.identity != request.identity:
+            answers = Answers(identity=request.identity)
+        given = answers.given.setdefault(kind, set())
+        given.add(hashlib.sha256(question.encode()).hexdigest())
+        if len(given) > most:
+            log.warning("%s: the coordinator asks for more than the %d %s that you approved", request.name, most, kind)
+            self._request = self._book.ask_again(request)
+            raise PausedError("the study needs a new approval")
+        self._book.save(request.name, answers)
+
+
+def _unapproved(message: str) -> SiteProblemError:
+    return SiteProblemError("unapproved", message, hint="ask the coordinator why, and whether your versions differ")
+
+
+def _check_round(started: RunStarted, number: int) -> None:
+    if number > started.config.rounds:
+        raise _unapproved(f"the coordinator asks for round {number}, and the study has {started.config.rounds}")
+
+
+def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) -> Iterator[str]:
+    rate = learning_rate_of(started.config, round_since_origin(started, task.round))
+    expected = round_spec(started, task.round, spec.base_model, rate)
+    for name in TaskSpec.model_fields:
+        if name not in _FREE_IN_A_ROUND and getattr(spec, name) != getattr(expected, name):
+            yield name
+    if not math.isclose(spec.learning_rate, rate, rel_tol=_ROUNDING):
+        yield "learning_rate"
+    if (spec.control or task.state) and not expected.has_control:
+        yield "state"
+    if spec.sums and not started.config.fit:
+        yield "sums"
+
+
+def _mask_departures(started: RunStarted, spec: TaskSpec, helpers: Sequence[Statement]) -> Iterator[str]:
+    if {statement.helper for statement in helpers} != set(contents_of(started).helpers):
+        yield "helpers"
+    elif spec.protection:
+        terms = terms_of(started.config)
+        # All helpers promise the same.
+        promised = helpers[0]
+        if promised.min_users < terms.min_users:
+            yield "min_users"
+        if promised.noise < terms.noise * (1 - _ROUNDING) or promised.max_participations > terms.max_participations:
+            yield "noise"

@@ -1,0 +1,184 @@
+"""Notice when a site's files change, read them again once they are complete, and hold back what must not be used."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.sites.audit import SENT_LOG
+from fedbus.agents.tools.sites.learner import SiteSetup
+from fedbus.agents.tools.sites.study_book import StudyBook
+from fedbus.bus.errors import FedbusError
+
+if TYPE_CHECKING:
+    from fedbus.agents.tools.sites.answered_data import ComparedRows
+
+LOOK_EVERY_S = 0.5
+LOOKING_SHARE = 0.02
+"""Most of its time that a site spends on listing a large folder."""
+SETTLE_S = 2.0
+"""Seconds without a change after which files count as completely written."""
+MID_LINE_SETTLE_S = 60.0
+"""The same for a table that now ends within a line. Its writer has probably stalled."""
+_LINE_FORMATS = (".csv", ".tsv", ".jsonl")
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class DataVersion:
+    """The site's data at one moment. Data that only its own code can read have neither a summary nor rows."""
+
+    summary: bytes | None
+    rows: ComparedRows | None
+
+    def remember(self) -> None:
+        """Record that the site answers on this version."""
+        if self.rows:
+            self.rows.remember()
+
+
+class DataWatch:
+    """The newest version of a site's data. Creating it reads them, and raises SiteProblemError if they are unusable.
+
+    Attributes:
+        usable: the version on which the site may answer. It is None while the data are being written or held back.
+    """
+
+    def __init__(self, setup: SiteSetup, folder: Path, summarise: Callable[[SiteSetup], bytes | None]) -> None:
+        self._setup = setup
+        self._folder = folder
+        self._summarise = summarise
+        self._paths = [*filter(None, (setup.data, setup.held_out))]
+        self._looking = asyncio.Lock()
+        self._stamp = self._present_stamp()
+        self._changed_at: float | None = None
+        """When the site saw the latest change, unless it has read the files since then."""
+        self._unreadable = ""
+        self._told: str | None = None
+        self._ended_mid_line = self._ends_mid_line()
+        self._version = self._read()
+        self.usable: DataVersion | None = None
+
+    async def begin(self) -> None:
+        """Look at the files for the first time. Wait a moment if somebody may still be writing them."""
+        with contextlib.suppress(OSError):
+            age_s = time.time() - max(path.stat().st_mtime for path in self._paths)
+            await asyncio.sleep(min(SETTLE_S, SETTLE_S - age_s))
+        if self._version.rows is None:
+            log.info("only your code can read %s, so the site cannot hold back a small change", self._setup.data)
+        await self.look()
+
+    async def watch(self) -> None:
+        """Look at the files again and again, until cancelled."""
+        while True:
+            listing_s = await self.look()
+            await asyncio.sleep(max(LOOK_EVERY_S, listing_s / LOOKING_SHARE))
+
+    async def look(self) -> float:
+        """Bring ``usable`` up to date. Return the seconds that it took to list the files."""
+        async with self._looking:
+            began = time.monotonic()
+            await self._notice_change()
+            listing_s = time.monotonic() - began
+            if self._has_settled():
+                await self._read_again()
+            if self._changed_at is None:
+                reason = self._reason_to_hold_back()
+                self.usable = None if reason else self._version
+                self._tell(reason)
+            return listing_s
+
+    def _reason_to_hold_back(self) -> str:
+        rows = self._version.rows
+        return self._unreadable or (rows.objection() if rows else "")
+
+    async def _notice_change(self) -> None:
+        # Code may write caches among files that only it can read.
+        if self._version.summary is None and self._version.rows is None:
+            return
+        stamp = await asyncio.to_thread(self._present_stamp)
+        if stamp == self._stamp:
+            return
+        if self._changed_at is None:
+            log.info("the files of the data have changed; the site reads them when they are completely written")
+        self._stamp = stamp
+        self._changed_at = time.monotonic()
+        self.usable = None
+
+    def _has_settled(self) -> bool:
+        if self._changed_at is None:
+            return False
+        is_cut_off = self._ends_mid_line() and not self._ended_mid_line
+        return time.monotonic() - self._changed_at >= (MID_LINE_SETTLE_S if is_cut_off else SETTLE_S)
+
+    async def _read_again(self) -> None:
+        try:
+            self._version = await asyncio.to_thread(self._read, had_rows=self._version.rows is not None)
+            self._ended_mid_line = self._ends_mid_line()
+            self._unreadable = ""
+        except Exception as error:
+            # Half a file can make a reader fail in any way, and the site has to outlive that.
+            why = error.message if isinstance(error, FedbusError) else repr(error)
+            self._unreadable = f"it cannot read them: {why}. It goes on by itself once the files are complete and valid"
+        self._changed_at = None
+        await self._notice_change()
+
+    def _read(self, *, had_rows: bool = False) -> DataVersion:
+        summary = self._summarise(self._setup)
+        if summary is None and self._setup.data.is_dir():
+            return DataVersion(None, None)
+        # Imported here, because code that reads a folder needs no reader of files.
+        from fedbus.agents.tools.sites.answered_data import compare_rows
+
+        try:
+            return DataVersion(summary, compare_rows(self._setup, self._folder))
+        except Exception as error:
+            # Own code may read a format that fedbus does not know.
+            if summary is not None or had_rows or isinstance(error, WrongUsageError):
+                raise
+            return DataVersion(None, None)
+
+    def _tell(self, reason: str) -> None:
+        if reason == self._told:
+            return
+        StudyBook(self._folder).note_held_back(reason)
+        if reason:
+            log.warning("the site holds back its data: %s", reason)
+        elif self._told:
+            log.info("the site no longer holds back its data")
+        self._told = reason
+
+    def _present_stamp(self) -> int:
+        """Return a number that changes whenever a file is written, replaced, added or removed."""
+        facts = set()
+        for file in (file for path in self._paths for file in self._files(path)):
+            with contextlib.suppress(OSError):
+                status = file.stat()
+                facts.add((file, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
+        return hash(frozenset(facts))
+
+    def _files(self, path: Path) -> Iterator[Path]:
+        """Yield a file, or those of a folder. The site's own records may lie among them, and do not count."""
+        if not path.is_dir():
+            yield path
+        for parent, folders, names in os.walk(path, followlinks=True):
+            folders[:] = [name for name in folders if not name.startswith(".")]
+            kept = [name for name in names if not name.startswith(".") and name != SENT_LOG]
+            yield from (Path(parent, name) for name in kept if not name.endswith((".log", ".out")))
+
+    def _ends_mid_line(self) -> bool:
+        for path in self._paths:
+            if path.suffix.lower() in _LINE_FORMATS:
+                with contextlib.suppress(OSError), path.open("rb") as file:
+                    file.seek(-1, os.SEEK_END)
+                    if file.read(1) not in b"\r\n\0":
+                        return True
+        return False

@@ -1,0 +1,234 @@
+"""Keep the requests to a site, and its operator's decisions, in the site's folder.
+
+The site writes the requests and the commands write the decisions, each into files of their own. So they need no lock,
+and the commands work whether or not the site is running. A decision names the digest of the content that it is for.
+"""
+
+from __future__ import annotations
+
+import getpass
+import os
+import shlex
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Literal, TypeVar
+
+from pydantic import BaseModel, Field, ValidationError
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.sites.audit import write_note
+from fedbus.bus.process.files import write_atomically
+from fedbus.data.wording import listed
+
+STUDIES = ".studies"
+SUMMARY = "@summary"
+"""The name of the request for the summary. No run can have it."""
+OPEN = "open"
+"""The progress of a run that has not ended, while the site waits or has refused it."""
+M = TypeVar("M", bound=BaseModel)
+Verdict = Literal["approved", "unasked", "undecided", "declined"]
+"""``unasked`` means that the site takes part without an approval."""
+_ASKS = "asks"
+_HELD_BACK = "held-back"
+
+
+def _now() -> datetime:
+    return datetime.now(UTC)
+
+
+class Request(BaseModel):
+    """The newest request under one name.
+
+    Attributes:
+        by: who asks, as the coordinator states it.
+        digest: stands for ``content``, the coordinator, and the site's own choices.
+        lines: the request in plain words.
+        content: the whole request, or the summary, as JSON. It has a file of its own.
+        replaces: whether the site has had other content under this name.
+        renewals: how often the run has asked for more answers than were approved. Each needs a new approval.
+        progress: what has come of it, in a few words.
+    """
+
+    name: str
+    by: str
+    digest: str
+    lines: list[str]
+    content: str = Field(default="", exclude=True)
+    time: datetime = Field(default_factory=_now)
+    replaces: bool = False
+    renewals: int = 0
+    progress: str = ""
+    is_over: bool = False
+
+    @property
+    def identity(self) -> str:
+        """What an approval is for."""
+        return f"{self.digest}/{self.renewals}"
+
+
+class Decision(BaseModel):
+    """The operator's latest decision under one name."""
+
+    identity: str
+    approves: bool
+    by: str
+    time: datetime = Field(default_factory=_now)
+
+
+class Answers(BaseModel):
+    """What the site has answered under an approval: the digests of its tasks, and of the models that it has scored."""
+
+    identity: str
+    given: dict[str, set[str]] = {}
+
+
+class _Shown(BaseModel):
+    identity: str
+
+
+class StudyBook:
+    """The requests and decisions in a site's folder. Each method raises WrongUsageError for a damaged file."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._files = folder / STUDIES
+
+    @property
+    def asks(self) -> bool:
+        """Whether each request needs an approval. The folder keeps this, so that a restart cannot forget it."""
+        return (self._files / _ASKS).exists()
+
+    def set_asking(self, asks: bool) -> None:
+        """Switch approvals on or off. Refusals hold either way."""
+        if asks == self.asks:
+            return
+        write_note(self.folder, "asks" if asks else "does_not_ask", by=_operator())
+        if asks:
+            self._write(self._files / _ASKS, "")
+        else:
+            (self._files / _ASKS).unlink()
+
+    @property
+    def held_back(self) -> str:
+        """Why the site held back its data when it last looked at them, or an empty text."""
+        path = self._files / _HELD_BACK
+        return path.read_text("utf-8") if path.exists() else ""
+
+    def note_held_back(self, reason: str) -> None:
+        """Keep the reason for the operator. The log does not get it, because an error can quote a cell."""
+        if reason != self.held_back:
+            write_note(self.folder, "held_back" if reason else "released")
+            self._write(self._files / _HELD_BACK, reason)
+
+    def command(self, verb: str, name: str) -> str:
+        """Return a command about a study, as the operator types it in the present folder."""
+        options = [] if self.folder == Path() else ["--out", str(self.folder)]
+        return shlex.join(["fedbus", "site", verb, name, *options])
+
+    def requests(self) -> list[Request]:
+        """Return the newest request of each name, oldest first."""
+        found = [self.load(path.name.partition(".")[0], Request) for path in self._files.glob("*.request.json")]
+        return sorted(filter(None, found), key=lambda request: request.time)
+
+    def named(self, name: str) -> Request:
+        """Return the request that the operator has named. Raise WrongUsageError if there is none."""
+        requests = {request.name: request for request in self.requests()}
+        if name not in requests:
+            hint = f"it has {listed(reversed(requests), 10)}" if requests else "fedbus site join receives the studies"
+            raise WrongUsageError(f"this site has no study {name!r}", hint=hint)
+        return requests[name]
+
+    def content_file(self, request: Request) -> Path:
+        """Return the file with the whole content of a request."""
+        return self._files / f"{request.digest[:32]}.json"
+
+    def enter(self, request: Request) -> Request:
+        """Record a request unless it is known, and return it as it is recorded."""
+        known = self.load(request.name, Request)
+        if known and known.digest == request.digest:
+            request = known.model_copy(update={"is_over": False, "lines": request.lines})
+        else:
+            request = request.model_copy(update={"replaces": known is not None})
+            self._write(self.content_file(request), request.content)
+            # A site that does not ask offers its summary by itself.
+            if request.name != SUMMARY or self.asks:
+                self._note_request(request)
+        self.save(request.name, request)
+        return request
+
+    def ask_again(self, request: Request) -> Request:
+        """End the approval of a run that wants more answers than it has announced, and return its new request."""
+        renewed = request.model_copy(update={"renewals": request.renewals + 1})
+        self._note_request(renewed)
+        self.save(request.name, renewed)
+        return renewed
+
+    def note_progress(self, name: str, progress: str, *, is_over: bool = False) -> None:
+        """Record what has come of a request, if the site has recorded it and it is not over."""
+        request = self.load(name, Request)
+        if request is None or request.is_over:
+            return
+        self.save(name, request.model_copy(update={"progress": progress, "is_over": is_over}))
+        if is_over:
+            write_note(self.folder, "ended", study=name, digest=request.digest, lines=[progress])
+
+    def verdict(self, request: Request) -> Verdict:
+        """Return whether the site may answer a request now."""
+        decision = self.load(request.name, Decision)
+        if decision and decision.identity == request.identity:
+            return "approved" if decision.approves else "declined"
+        if decision and not decision.approves:
+            # To ask about a refused summary again would tell the coordinator that the data have changed.
+            return "declined" if request.name == SUMMARY else "undecided"
+        return "undecided" if self.asks or request.renewals else "unasked"
+
+    def note_shown(self, request: Request) -> None:
+        """Record that the operator has seen this content."""
+        self.save(request.name, _Shown(identity=request.identity))
+
+    def may_be_mistaken(self, request: Request) -> bool:
+        """Return whether the operator may have read other content under this name, and not this one."""
+        has_changed = request.replaces or request.renewals > 0
+        return has_changed and self.load(request.name, _Shown) != _Shown(identity=request.identity)
+
+    def decide(self, request: Request, *, approves: bool) -> None:
+        """Record the decision of the person who runs this process."""
+        by = _operator()
+        write_note(self.folder, "approved" if approves else "refused", study=request.name, by=by, digest=request.digest)
+        self.save(request.name, Decision(identity=request.identity, approves=approves, by=by))
+
+    def load(self, name: str, kind: type[M]) -> M | None:
+        """Return the record of one kind under a name, if there is one."""
+        path = self._path(name, kind)
+        try:
+            return kind.model_validate_json(path.read_bytes())
+        except FileNotFoundError:
+            return None
+        except (ValidationError, OSError):
+            hint = "restore it for the account that runs the site, or delete it and decide again"
+            raise WrongUsageError(f"cannot read {path.absolute()}", hint=hint) from None
+
+    def save(self, name: str, record: BaseModel) -> None:
+        """Replace the record of this kind under a name."""
+        self._write(self._path(name, type(record)), record.model_dump_json(indent=1))
+
+    def _note_request(self, request: Request) -> None:
+        write_note(self.folder, "asked", study=request.name, by=request.by, digest=request.digest, lines=request.lines)
+
+    def _path(self, name: str, kind: type[BaseModel]) -> Path:
+        return self._files / f"{name}.{_SUFFIXES[kind]}.json"
+
+    def _write(self, path: Path, text: str) -> None:
+        self._files.mkdir(mode=0o700, exist_ok=True)
+        write_atomically(path, text.encode(errors="replace"))
+
+
+_SUFFIXES: dict[type[BaseModel], str] = {Request: "request", Decision: "decision", Answers: "answers", _Shown: "shown"}
+
+
+def _operator() -> str:
+    """Return the account that runs this process, or the one behind sudo."""
+    try:
+        return os.environ.get("SUDO_USER") or getpass.getuser()
+    except (KeyError, OSError):
+        return f"account {os.getuid()}"

@@ -1,0 +1,151 @@
+"""Put a run or a summary before a site's operator: in plain words, with nothing left out, and with its digest."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict, dataclass
+
+from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.agents.tools.sites.study import data_lines, model_line, settings_line
+from fedbus.agents.tools.sites.study_book import SUMMARY, Request
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn
+from fedbus.data.wording import count_of, one_line
+
+_COLUMN_KINDS = {"number": "numbers", "yes-no": "yes or no", "date": "dates"}
+
+
+@dataclass(frozen=True)
+class SiteTerms:
+    """The site's side of a request: whom it answers, and its own choices."""
+
+    coordinator: str
+    setup: SiteSetup
+    policy: ClientPolicy
+
+    @property
+    def choices(self) -> dict[str, object]:
+        """The options that decide what leaves in a run. An approval does not outlast a change of these."""
+        setup = self.setup
+        choices = {
+            "min_count": setup.min_count,
+            "keeps_scores": setup.keeps_scores,
+            "without": sorted(setup.without),
+            "allowed": sorted(setup.allowed),
+            "mapping": sorted(setup.mapping),
+            **asdict(self.policy),
+        }
+        # An option that a later version adds then ends no approval.
+        return {name: value for name, value in choices.items() if value}
+
+
+def summary_request(terms: SiteTerms, summary: bytes) -> Request:
+    """Return the request to send a summary."""
+    lines = [
+        f"asked by: the coordinator at {terms.coordinator}, to agree with the other sites on the columns",
+        *_sent_lines(terms, None),
+        _noise_line(terms, None),
+    ]
+    return _request(SUMMARY, "the coordinator", lines, summary.decode(), terms)
+
+
+def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
+    """Return the request to take part in a run. This reads none of the site's data."""
+    started = run.started
+    by = started.by or "an unnamed person"
+    lines = [
+        f"asked by: {by!r}, as the coordinator at {terms.coordinator} states",
+        *_data_lines(run.dataset),
+        *([f"your --map: {_names(terms.setup.mapping)}"] if terms.setup.mapping else []),
+        model_line(run),
+        *_sent_lines(terms, run),
+        _mask_line(terms, started.config),
+        _noise_line(terms, run),
+        settings_line(started.config),
+    ]
+    content = {
+        "id": start_id,
+        "run": started.model_dump(mode="json", exclude_defaults=True),
+        "dataset": run.dataset.model_dump(mode="json", exclude_unset=True),
+        "site": terms.choices,
+    }
+    return _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
+
+
+def _request(name: str, by: str, lines: Iterable[str], content: str, terms: SiteTerms) -> Request:
+    digest = hashlib.sha256(json.dumps([name, terms.coordinator, content]).encode()).hexdigest()
+    return Request(name=name, by=one_line(by), digest=digest, lines=[*map(one_line, lines)], content=content)
+
+
+def _names(names: Iterable[object]) -> str:
+    return ", ".join(map(repr, names))
+
+
+def _data_lines(dataset: RunDataset) -> Iterator[str]:
+    """Name every class, category and gap code in full. A coordinator could use any of them to single out a person."""
+    lines = [*data_lines(dataset, _names)]
+    if dataset.table is None:
+        yield from lines
+        return
+    yield lines[0]
+    label = dataset.table.label
+    if isinstance(label, ClassLabel) and label.classes != dataset.classes:
+        yield f"classes of the model: {_names(dataset.classes)}"
+    by_kind = defaultdict(list)
+    for column in dataset.table.columns:
+        if isinstance(column, CategoryColumn):
+            yield f"column: {column.name!r}, with the categories {_names(column.categories)}"
+        elif isinstance(column, NumberColumn) and column.gap_codes:
+            yield f"column: {column.name!r}, numbers, of which these count as missing: {_names(column.gap_codes)}"
+        else:
+            by_kind[_COLUMN_KINDS[column.type]].append(column.name)
+    for kind, names in by_kind.items():
+        yield f"columns: {_names(names)} ({kind})"
+
+
+def _sent_lines(terms: SiteTerms, run: SiteRun | None) -> Iterator[str]:
+    """Say what leaves and how often, in a run or else with the summary."""
+    if run is None:
+        yield (
+            "sends once: for each column its name, type, counts, sum and sum of squares, and the values that at least "
+            f"{terms.setup.min_count} rows share; without masks"
+        )
+        return
+    config = run.started.config
+    yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
+    if config.fit:
+        update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
+    else:
+        update = "the change of all trained parameters" + ", and its control variate" * (config.strategy == SCAFFOLD)
+    yield f"sends up to {count_of(config.rounds, 'time')}: {update}"
+    if terms.setup.keeps_scores:
+        yield "scores: stay at the site"
+        return
+    scores = "losses, counts and histograms" + ", or the means that your code returns" * bool(config.code_digest)
+    alone = "" if config.skip_alone else ", also for a model that it trains alone"
+    yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
+
+
+def _mask_line(terms: SiteTerms, config: RunConfig) -> str:
+    if config.protection is None:
+        return "masks: none; the coordinator sees what this site sends"
+    promise = (
+        f"masks: the coordinator gets only the total of at least {terms_of(config).min_users} sites' updates "
+        f"(helpers: {_names(config.protection.helpers)}); scores have no masks"
+    )
+    if terms.policy.pins:
+        return f"{promise}; the site checks the key of {_names(terms.policy.pins)}"
+    return f"{promise}; without --helper NAME:KEY, the site cannot rule out that the coordinator is the helper"
+
+
+def _noise_line(terms: SiteTerms, run: SiteRun | None) -> str:
+    """Say who adds noise, in a run or else to the summary."""
+    if run and run.started.config.protection and (noise := terms_of(run.started.config).noise):
+        return f"noise: none from this site; the helpers promise to add some to each total (multiplier {noise:.3g})"
+    return "noise: none"

@@ -1,0 +1,102 @@
+"""Keep the gateway's copy of a site's summary and status up to date, as far as the site's operator allows."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import logging
+
+from fedbus.agents.core.schemas.real_users import SiteBudget, SiteRuns, SiteStatus, Waiting
+from fedbus.agents.runtime.gateway_connection import RequestRefusedError
+from fedbus.agents.tools.sites.consent import DECISION_EVERY_S, Consent, PausedError
+from fedbus.agents.tools.sites.context import SiteContext
+from fedbus.agents.tools.sites.data_watch import DataVersion
+from fedbus.agents.tools.sites.study_book import SUMMARY, Request
+from fedbus.agents.tools.sites.study_request import summary_request
+
+log = logging.getLogger(__name__)
+
+
+class SummaryOffer:
+    """Sends the summary of each usable version of the data, and tells the gateway why it does not."""
+
+    def __init__(self, site: SiteContext, listed: SiteRuns) -> None:
+        self._site = site
+        self._version: DataVersion | None = None
+        self._digest = ""
+        self._rejected = ""
+        self._explained: Waiting | None = None
+        earlier = site.book.load(SUMMARY, Request)
+        self._consent = Consent(site.book, earlier) if earlier else None
+        self.compare_with(listed)
+
+    def compare_with(self, listed: SiteRuns) -> None:
+        """Note what the gateway has. One that has restarted has nothing."""
+        if listed.summary is None:
+            self._rejected = ""
+        self._stored_summary = listed.summary
+        self._stored_status = listed.status
+
+    async def serve(self) -> None:
+        """Send each change, until cancelled."""
+        while True:
+            await asyncio.sleep(DECISION_EVERY_S)
+            await self.update()
+
+    async def update(self) -> None:
+        """Send what the gateway lacks and may have."""
+        self._offer_newest()
+        withheld = self._why_withheld()
+        if self._consent and withheld and withheld not in (self._explained, "held_back"):
+            self._consent.explain(withheld)
+        self._explained = withheld
+        if withheld is None:
+            with contextlib.suppress(PausedError):
+                await self._send_summary()
+        status = SiteStatus(withheld=withheld, budget=self._budget())
+        # Gateways of earlier versions keep no status.
+        if self._stored_status not in (None, status):
+            await self._site.gateway.send_status(status)
+            self._stored_status = status
+
+    def _budget(self) -> SiteBudget | None:
+        return None
+
+    def _offer_newest(self) -> None:
+        site = self._site
+        version = site.data.usable
+        if version is None or version is self._version:
+            return
+        self._version = version
+        self._consent = None
+        self._explained = None
+        if version.summary is not None:
+            self._digest = hashlib.sha256(version.summary).hexdigest()
+            self._consent = Consent(site.book, site.book.enter(summary_request(site.terms, version.summary)))
+
+    def _why_withheld(self) -> Waiting | None:
+        """Return a missing approval first, because that says nothing about the data."""
+        if self._consent is None:
+            return None
+        return self._consent.lacking or (None if self._site.data.usable else "held_back")
+
+    async def _send_summary(self) -> None:
+        version = self._version
+        if version is None or version.summary is None or self._consent is None:
+            return
+        version.remember()
+        if self._digest in (self._stored_summary, self._rejected):
+            return
+        try:
+            await self._site.gateway.send_summary(version.summary, self._consent.check)
+        except RequestRefusedError as error:
+            if error.concerns_token:
+                raise
+            # A gateway limits the number of summaries, and the site's runs do not need one.
+            self._rejected = self._digest
+            log.warning("the coordinator does not take the summary: %s", error.message)
+            return
+        self._stored_summary = self._digest
+        self._site.book.note_progress(SUMMARY, "sent")
+        log.info("sent the summary of %s", self._site.setup.data)

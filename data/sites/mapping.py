@@ -1,0 +1,166 @@
+"""Give a site's columns, classes and categories the names that the other sites use (``--map``).
+
+Each cell is mapped by itself, so the result for one row does not depend on the others.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+
+from fedbus.data.errors import PreparationError
+from fedbus.data.images.writing import ImageSource
+from fedbus.data.preparing.table_use import TEXT_COLUMN
+from fedbus.data.sites.column_kinds import is_id_column
+from fedbus.data.sites.source import SitePart, SiteSource
+from fedbus.data.tables.spellings import folded, plain, plain_label
+from fedbus.data.tables.table import Table, object_column
+from fedbus.data.wording import listed, quoted
+
+_RULE = re.compile(r"(?P<own>.*?[^<>:])=(?P<new>.*)")
+"""Divides a rule at its first equals sign, but not within a value such as ``<=50K``."""
+_FORMS = 'write --map "Alter=age" for a column, or --map "disease:1=yes" for a value'
+_PHOTO_LABEL = "label"
+"""Stands for the classes of photos, as in their summary."""
+
+
+@dataclass
+class _Map:
+    """The new name of each column, and its new values. Both have the site's own headers as keys."""
+
+    names: dict[str, str] = field(default_factory=dict)
+    values: dict[str, dict[str, str]] = field(default_factory=dict)
+
+    def apply(self, part: SitePart) -> SitePart:
+        if isinstance(part, Table):
+            return self._table(part.naming([*self.names, *self.values]))
+        if isinstance(part, list):
+            return [self._photo(photo) for photo in part]
+        raise PreparationError("--map cannot change prepared data", hint="name the table or the photos themselves")
+
+    def _photo(self, photo: ImageSource) -> ImageSource:
+        return replace(photo, label=self._cell(_PHOTO_LABEL, photo.label) or None)
+
+    def _cell(self, column: str, cell: str | None) -> str:
+        return self.values.get(column, {}).get(plain_label(cell or ""), cell or "")
+
+    def _table(self, table: Table) -> Table:
+        def renamed(name: str) -> str:
+            return self.names.get(name, name)
+
+        columns = dict(table.columns)
+        for name in self.values.keys() & columns.keys():
+            columns[name] = object_column([self._cell(name, cell) for cell in table.texts(name, "--map")])
+        return replace(
+            table.with_columns({renamed(name): cells for name, cells in columns.items()}),
+            classes={renamed(name): classes for name, classes in table.classes.items() if name not in self.values},
+            nameless=frozenset(map(renamed, table.nameless)),
+            nominal=frozenset(map(renamed, table.nominal)),
+            label=table.label and renamed(table.label),
+        )
+
+
+def mapped(source: SiteSource, rules: Sequence[str], allowed: Collection[str]) -> SiteSource:
+    """Return a site's data with the rules applied. Raise PreparationError or TableError if a rule is wrong."""
+    if not rules:
+        return source
+    found = _read_rules(source, rules)
+    if isinstance(source.data, Table):
+        _check_kinds(source, found, allowed)
+    held_out = None if source.held_out is None else found.apply(source.held_out)
+    return replace(source, data=found.apply(source.data), held_out=held_out, unmapped=source)
+
+
+def check_values(source: SiteSource, rules: Sequence[str]) -> None:
+    """Refuse a rule for a value that no row has. That depends on single rows, so do it before the site connects."""
+    own = source.unmapped or source
+    tables = [_as_table(part) for part in (own.data, own.held_out) if part is not None]
+    for column, values in _read_rules(own, rules).values.items():
+        having = [table for table in tables if column in table.columns]
+        cells = {plain_label(cell) for table in having for cell in table.texts(column, "--map") if cell}
+        if missing := sorted(values.keys() - cells):
+            message = f"no row has {quoted(missing[0])} in {column}; it has {listed(map(quoted, sorted(cells)), 10)}"
+            raise PreparationError(message, hint="correct --map, which takes your own value first")
+
+
+def new_names(names: Iterable[str], rules: Sequence[str]) -> tuple[str, ...]:
+    """Return the names that some of the site's own columns have after the rules."""
+    renamed = dict(map(_sides, rules))
+    return tuple(renamed.get(name, name) for name in names)
+
+
+def own_headers(source: SiteSource, rules: Sequence[str]) -> dict[str, str]:
+    """Return the header in the site's file for each name that a rule has given."""
+    if source.unmapped is None:
+        return {}
+    return {new: own for own, new in _read_rules(source.unmapped, rules).names.items()}
+
+
+def value_changes(source: SiteSource, rules: Sequence[str]) -> list[str]:
+    """Return the rules for values in words, such as "'m' by 'male' in sex"."""
+    if source.unmapped is None:
+        return []
+    columns = _read_rules(source.unmapped, rules).values
+    return [f"{own!r} by {new!r} in {column}" for column, values in columns.items() for own, new in values.items()]
+
+
+def _sides(rule: str) -> tuple[str, str]:
+    if (parts := _RULE.fullmatch(rule)) is None:
+        raise PreparationError(f"cannot read --map {rule!r}", hint=_FORMS)
+    return plain(parts["own"]), plain(parts["new"])
+
+
+def _as_table(part: SitePart) -> Table:
+    if isinstance(part, Table):
+        return part
+    if isinstance(part, list):
+        return Table("the list of photos", {_PHOTO_LABEL: object_column([photo.label for photo in part])})
+    raise PreparationError("--map cannot change prepared data or running text", hint="leave it out")
+
+
+def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
+    shared = _as_table(source.data)
+    table = source.whole_table if source.whole_table and shared is source.data else shared
+    sides = [_sides(rule) for rule in rules]
+    found = _Map()
+    for own, new in sides:
+        if own in table.columns:
+            _add(found.names, own, new)
+    _check_names(table, found.names)
+    # A rule for a value may call its column by either name.
+    headers = {new: own for own, new in found.names.items()} | {name: name for name in table.columns}
+    for own, new in sides:
+        if own not in table.columns:
+            name = max((name for name in headers if own.startswith(f"{name}:")), key=len, default=own.partition(":")[0])
+            table.column(headers.get(name, name), "--map")
+            _add(found.values.setdefault(headers[name], {}), plain_label(own.removeprefix(f"{name}:")), new)
+    for name in (*found.names, *found.values):
+        if name not in shared.columns:
+            raise PreparationError(f"--map names {name}, which the site leaves out", hint="drop --map or --without")
+    return found
+
+
+def _add(changes: dict[str, str], own: str, new: str) -> None:
+    if changes.setdefault(own, new) != new:
+        raise PreparationError(f"--map turns {own!r} into both {changes[own]!r} and {new!r}", hint="keep one")
+
+
+def _check_names(table: Table, names: dict[str, str]) -> None:
+    all_names = [folded(names.get(name, name)) for name in table.columns]
+    for own, new in names.items():
+        if not new:
+            raise PreparationError(f"--map gives {own} no name", hint="to leave a column out, use --without")
+        if all_names.count(folded(new)) > 1:
+            raise PreparationError(f"--map would give two columns the name {new!r}", hint="rename the other one too")
+
+
+def _check_kinds(source: SiteSource, found: _Map, allowed: Collection[str]) -> None:
+    """Refuse rules that would hide an id or free text, which the site recognises partly by the column's name."""
+    for own in (*found.names, *found.values):
+        new = found.names.get(own, own)
+        renames_text = own != new and TEXT_COLUMN in (own.casefold(), new.casefold())
+        if new not in allowed and (renames_text or is_id_column(own, source.contents)):
+            message = f"--map names {own}, which this site regards as {'free text' if renames_text else 'an id'}"
+            raise PreparationError(message, hint=f"if a model may read it, add {shlex.join(['--allow', own])}")

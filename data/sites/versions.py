@@ -1,0 +1,57 @@
+"""Count the rows in which two versions of a site's data differ, from a key for each row."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+import numpy as np
+
+from fedbus.data.sites.content_keys import Keys, exact_row_keys, key_columns, paired_keys, text_keys
+from fedbus.data.sites.source import SitePart, SiteSource, label_keys
+from fedbus.data.sites.split_rule import Split
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.table import Table
+
+
+def compared_columns(source: SiteSource, allowed: Collection[str]) -> tuple[str, ...]:
+    """Return the columns on which answers can depend. An export may renumber the ids, which would hide a change."""
+    if not isinstance(source.data, Table):
+        return ()
+    used = {*key_columns(source.contents), *allowed}
+    return tuple(name for name in source.data.columns if name in used)
+
+
+def version_keys(source: SiteSource, columns: Sequence[str]) -> list[Keys | int]:
+    """Return the keys of the data, and of separate held-out data. A table without ``columns`` gives only its length."""
+    has_whole_table = isinstance(source.data, Table) and source.whole_table is not None
+    parts = (source.whole_table if has_whole_table else source.data, source.held_out)
+    return [_keys_of(part, source, columns) for part in parts]
+
+
+def _keys_of(part: SitePart | None, source: SiteSource, columns: Sequence[str]) -> Keys | int:
+    if part is None:
+        return np.empty(0, np.uint64)
+    if isinstance(part, Mapping):
+        return text_keys(line for text in part.values() for line in text.splitlines() if line.strip())
+    if not isinstance(part, Table):
+        return paired_keys(source.keys_of(part, Split()), label_keys(part))
+    table = part.naming(columns)
+    if not columns or any(name not in table.columns for name in columns):
+        return len(table)
+    table = table.with_columns({name: table.columns[name] for name in columns})
+    return exact_row_keys(Contents(table, source.contents.notation))
+
+
+def differing_rows(before: Keys | int, now: Keys | int) -> int:
+    """Return the fewest rows to add, remove or edit between two versions. Of a number, only the length is known."""
+    if isinstance(before, int) or isinstance(now, int):
+        return abs(_length(now) - _length(before))
+    _, groups = np.unique(np.concatenate([before, now]), return_inverse=True)
+    surplus = np.bincount(groups, weights=np.repeat([-1, 1], [len(before), len(now)]))
+    added = surplus[surplus > 0].sum()
+    removed = -surplus[surplus < 0].sum()
+    return int(max(added, removed))
+
+
+def _length(keys: Keys | int) -> int:
+    return keys if isinstance(keys, int) else len(keys)
