@@ -20,7 +20,7 @@ _DENIED, _ALLOWED = b'"deny_delete":true', b'"deny_delete":false'
 
 
 def allow_deletions(store: Path) -> None:
-    """Change fedbus's event stream in the store of a single server. After a crash, the next call completes the change."""
+    """Change fedbus's event stream in the store of a single server. After a crash, the next call completes it."""
     for checksum in store.glob(f"jetstream/*/streams/{EVENT_STREAM}/meta.sum"):
         settings = checksum.with_name("meta.inf")
         before = settings.read_bytes() if settings.exists() else b""

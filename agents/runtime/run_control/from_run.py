@@ -27,6 +27,7 @@ from fedbus.agents.core.schemas.run_dataset import DataAtSitesError, RunDataset
 from fedbus.agents.core.schemas.setting_list import SITE_SOURCES, Settings, flat
 from fedbus.agents.core.views.best import ScoredRound, name_of
 from fedbus.agents.core.views.metric import criterion_text
+from fedbus.agents.runtime.deletion.lineage import withdrawn_sites_in
 from fedbus.agents.runtime.own_code.model import code_digest
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS
 from fedbus.agents.runtime.run_control.run_file import (
@@ -40,7 +41,7 @@ from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_
 from fedbus.agents.runtime.run_control.run_setup import put_with_states
 from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunObjects, RunSources
 from fedbus.agents.runtime.run_control.site_lookup import with_invited
-from fedbus.agents.runtime.run_control.site_restart import what_begins_anew
+from fedbus.agents.runtime.run_control.site_restart import what_begins_anew, withdrawal_warning
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus, Objects
@@ -58,7 +59,7 @@ class Successor:
         scored: that model's round with its score, or ``None`` if it was not evaluated.
         warning: a sentence if no round was chosen and the newest model is clearly worse than the best, else empty.
         file: settings of the new run, and the sources of its data and model.
-        notes: sentences on what the sites of the new run do not take over.
+        notes: sentences on what the sites of the new run do not take over, and on withdrawn sites.
     """
 
     run: str
@@ -106,7 +107,9 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     if has_data and isinstance(file.sources, RunSources):
         file = replace(file, sources=DataForModel(file.sources, started.artifacts, model, started.dataset))
     warning = run_models.warning(number) if choice is None and not started.config.fit else ""
-    return Successor(started.run, number, scored, warning, file, tuple(what_begins_anew(started.config, file.config)))
+    notes = what_begins_anew(started.config, file.config)
+    notes += map(withdrawal_warning, sorted(await withdrawn_sites_in(bus, started, number)))
+    return Successor(started.run, number, scored, warning, file, tuple(notes))
 
 
 async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -> dict[str, Any]:

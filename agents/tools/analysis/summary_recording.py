@@ -7,10 +7,10 @@ from functools import partial
 from pathlib import Path
 from typing import Literal
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, UserEvaluated
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, SiteWithdrawn, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.retention import expired_in
-from fedbus.agents.runtime.run_control.run_lookup import find_models
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_models
 from fedbus.agents.tools.analysis.fit_tables import result_in
 from fedbus.agents.tools.analysis.replay.outcome import first_start
 from fedbus.artifacts.errors import ModelExportError
@@ -40,9 +40,11 @@ async def record_run(
 ) -> RecordingCounts:
     """Write a run, as far as it has got, to a ``.jsonl`` or ``.jsonl.gz`` file.
 
+    After the withdrawal of a site, the recording is always a summary.
+
     This raises the same errors as ``fedbus.bus.recording.files.record``.
     """
-    if include == "summary":
+    if include == "summary" or await events_so_far(bus, run, SiteWithdrawn):
         return await record(bus, run, path, select=partial(summary_objects, bus), expired=expired_in, progress=progress)
     return await record(bus, run, path, include=include, expired=expired_in, progress=progress)
 

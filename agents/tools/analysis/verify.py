@@ -32,6 +32,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.deletion.withdrawn_runs import check_not_withdrawn
 from fedbus.agents.runtime.retention import first_kept_round
 from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
 from fedbus.agents.tools.analysis.replay.outcome import Replay, first_start
@@ -54,6 +55,7 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.bus.schemas.values import Ref
+from fedbus.bus.stream.erasure import erased_sequences
 
 D = TypeVar("D", bound=BaseModel)
 _FACTS: dict[type[Payload], tuple[tuple[str, Callable[[Any], object], str], ...]] = {
@@ -148,7 +150,8 @@ async def verify_runs(bus: Bus, runs: Sequence[str]) -> dict[str, Verification]:
     stream = [stored async for stored in stored_events(bus, EVENTS)]
     # The reader skips malformed messages. These are dead letters and not gaps.
     dead = await bus.dead_letters()
-    gaps = check_sequence([stored.sequence for stored in stream] + [letter.sequence for letter in dead], 1, last)
+    explained = [*(letter.sequence for letter in dead), *await erased_sequences(bus.connection)]
+    gaps = check_sequence([stored.sequence for stored in stream] + explained, 1, last)
     by_run: dict[str, list[Stored]] = {run: [] for run in runs}
     for stored in stream:
         if (events := by_run.get(stored.event.data.run)) is not None:
@@ -173,6 +176,7 @@ def check_sequence(sequences: Sequence[int], first: int, last: int) -> list[Prob
 
 async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification) -> Verification:
     """Replay the events of one run, and add what it finds to ``result``."""
+    check_not_withdrawn(events)
     result.events = len(events)
     result.problems += _duplicates(events)
     if (started := first_start(events)) is None:

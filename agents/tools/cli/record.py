@@ -7,7 +7,8 @@ from typing import Annotated, get_args
 
 import typer
 
-from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.core.schemas.events import SiteWithdrawn
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_run
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
 from fedbus.agents.tools.cli.console import console
@@ -40,6 +41,8 @@ async def record(
     check_recording_name(out)
     async with connected("record") as bus:
         await find_run(bus, run)
+        if chosen != "summary" and await events_so_far(bus, run, SiteWithdrawn):
+            console.print("A site was withdrawn, so this is a summary without updates.")
         with progress_bar("recording") as progress:
             counts = await record_run(bus, run, out, include=chosen, progress=progress)
     console.print(f"{out}: {counts.events} events, {counts.objects} objects, {out.stat().st_size / 1e6:.1f} MB")

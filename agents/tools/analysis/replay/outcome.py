@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, get_args
 
@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.rounds.aggregation import MakeModel
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.runtime.deletion.withdrawn_runs import check_not_withdrawn
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -93,12 +94,14 @@ def first_start(events: Iterable[Stored]) -> RunStarted | None:
     return next((stored.event.data for stored in events if isinstance(stored.event.data, RunStarted)), None)
 
 
-def recorded_start(events: Iterable[Stored]) -> RunStarted:
+def recorded_start(events: Sequence[Stored]) -> RunStarted:
     """Return the ``run.started`` among the events of a recording.
 
     Raises:
         ObjectMissingError: there is none.
+        SiteWithdrawnError: the run cannot be replayed.
     """
+    check_not_withdrawn(events)
     if (started := first_start(events)) is None:
         raise ObjectMissingError("the recording has no run.started event")
     return started

@@ -1,0 +1,129 @@
+"""Carry out the withdrawal of a site and the deletion of a run. Both are safe to repeat."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from fedbus.agents.core.schemas.events import RunDeleted, RunFinished, RunStarted, SiteWithdrawn
+from fedbus.agents.runtime.deletion.fates import EVENTS_OF_SITES, Fates, described_site
+from fedbus.agents.runtime.deletion.lineage import read_lineage
+from fedbus.agents.runtime.deletion.strays import Strays
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.run_control.accountability import record_deletion, record_withdrawal, revoke_token
+from fedbus.agents.runtime.run_control.run_commands import cancel_run
+from fedbus.agents.runtime.run_control.run_lookup import RunStartLostError, end_of, events_so_far, find_run, is_deleted
+from fedbus.agents.runtime.run_control.site_lookup import site_states
+from fedbus.bus.broker.tokens import POLL_S
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import ConflictingEventError
+from fedbus.bus.interface import stored_events
+from fedbus.bus.objects.eraser import Eraser
+from fedbus.bus.schemas.subjects import filter_of
+from fedbus.bus.stream.erasure import check_erasable
+
+SHUT_OUT_S = 2 * POLL_S
+"""Seconds after a revocation in which a gateway can still accept the site's messages."""
+Progress = Callable[[int], object]
+
+
+@dataclass(frozen=True)
+class Erased:
+    """How much was erased. ``postponed`` objects have no event, and are too new to tell whether they will get one."""
+
+    events: int
+    objects: int
+    postponed: int = 0
+
+
+async def open_runs(bus: Bus) -> set[str]:
+    """Return the runs that have not ended."""
+    started = {stored.event.data.run for stored in await events_so_far(bus, "*", RunStarted)}
+    return started - {stored.event.data.run for stored in await events_so_far(bus, "*", RunFinished)}
+
+
+async def runs_with_data_of(bus: Bus, site: str) -> list[str]:
+    """Return the runs to which the site has sent more than a refusal, oldest first."""
+    events = stored_events(bus, [filter_of(kind, user=site) for kind in EVENTS_OF_SITES])
+    runs = {stored.event.data.run async for stored in events if described_site(stored.event.data)}
+    # A user of a run with data on the server can have the same name.
+    starts = [stored.event.data for stored in await events_so_far(bus, "*", RunStarted)]
+    naming = [data.run for data in starts if isinstance(data, RunStarted) and site in data.config.sites]
+    return [run for run in naming if run in runs and not await is_deleted(bus, run)]
+
+
+async def check_withdrawal(bus: Bus, site: str) -> None:
+    """Raise a FedbusError if the site was never invited, or if the broker cannot erase."""
+    if not any(record.site == site for record in await bus.tokens.all()):
+        raise WrongUsageError(f"there is no site {site!r}", hint="fedbus site list")
+    await check_erasable(bus.connection)
+
+
+async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
+    """Revoke a site, cancel the open runs that have its data, and erase these data."""
+    await _shut_out(bus, site)
+    await record_withdrawal(bus, site)
+    runs = await runs_with_data_of(bus, site)
+    for run in runs:
+        # Its models contain the site, and agents that restart would need the erased events.
+        await cancel_run(bus, run, f"the site {site} was withdrawn")
+    await _announce(bus, site, runs)
+    eraser = await _eraser(bus, f"the site {site} was withdrawn", progress)
+    now = await bus.objects.bucket.now()
+    without_event = await eraser.survey()
+    in_use = {state.summary.sha256 for state in await site_states(bus) if state.summary and state.site != site}
+    strays = Strays(bus.objects, now, in_use, has_open_runs=bool(await open_runs(bus)))
+    await strays.erase(without_event, eraser)
+    await eraser.erase()
+    return Erased(eraser.erased_events, eraser.erased_objects, strays.postponed)
+
+
+async def _shut_out(bus: Bus, site: str) -> None:
+    now = datetime.now(UTC)
+    records = [record for record in await bus.tokens.all() if record.site == site]
+    for record in records:
+        if record.revoked is None:
+            await revoke_token(bus, record.id)
+    revoked_for = now - max(record.revoked or now for record in records)
+    if revoked_for.total_seconds() < SHUT_OUT_S:
+        await asyncio.sleep(SHUT_OUT_S)
+
+
+async def _announce(bus: Bus, site: str, runs: list[str]) -> None:
+    """Publish ``site.withdrawn`` in these runs, and in deleted ones whose models live on in others."""
+    histories = (await read_lineage(bus)).runs
+    events = [SiteWithdrawn(run=run, user=site, first_round=histories[run].first_rounds.get(site, 0)) for run in runs]
+    deleted = {history.inherited[site] for history in histories.values() if site in history.inherited}
+    events += [SiteWithdrawn(run=run, user=site) for run in deleted]
+    for event in events:
+        with contextlib.suppress(ConflictingEventError):
+            await bus.publish(event)
+
+
+async def check_deletion(bus: Bus, run: str) -> None:
+    """Raise a FedbusError if the run is unknown or open, or if the broker cannot erase."""
+    if not await is_deleted(bus, run):
+        with contextlib.suppress(RunStartLostError):
+            await find_run(bus, run)
+    if await end_of(bus, run) is None:
+        raise WrongUsageError(f"{run} has not ended", hint=f"cancel it first: fedbus run cancel {run}")
+    await check_erasable(bus.connection)
+
+
+async def delete_run(bus: Bus, run: str, progress: Progress) -> Erased:
+    """Erase the events of a finished run, and the objects that no other run uses."""
+    if not await is_deleted(bus, run):
+        await record_deletion(bus, run)
+        await bus.publish((await read_lineage(bus)).record_of_deletion(run))
+    eraser = await _eraser(bus, f"the run {run} was deleted", progress)
+    await eraser.survey()
+    await eraser.erase()
+    return Erased(eraser.erased_events, eraser.erased_objects)
+
+
+async def _eraser(bus: Bus, reason: str, progress: Progress) -> Eraser:
+    removals = await events_so_far(bus, "*", SiteWithdrawn, RunDeleted)
+    return Eraser(bus, Fates(stored.event.data for stored in removals).of, reason, progress)

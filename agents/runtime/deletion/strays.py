@@ -1,0 +1,77 @@
+"""Erase what a site may have sent, although no event names it: summaries, repeated updates and interrupted uploads.
+
+Nothing tells whose such an object is, in the store of any version. So all of them go, unless they are still in use.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from fedbus.agents.core.schemas.events import AGGREGATOR, EVALUATOR
+from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
+from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
+from fedbus.bus.interface import JSON_TYPE
+from fedbus.bus.objects.bucket import ObjectEntry
+from fedbus.bus.objects.eraser import Eraser
+from fedbus.bus.objects.reader import ref_of
+from fedbus.bus.objects.store import ObjectStore
+from fedbus.bus.schemas.payload import GATEWAY
+from fedbus.bus.schemas.values import Ref
+
+EVENT_DELAY = timedelta(hours=1)
+"""Time in which an object can still get its event. It is the default of ``fedbus gc``."""
+_WRITERS = (GATEWAY, AGGREGATOR, EVALUATOR)
+"""The roles that store what sites send, or sums of it."""
+_KEYS_OF_A_SUMMARY = {"version", "data", "min_count"}
+
+
+@dataclass
+class Strays:
+    """Erases the objects without an event.
+
+    Attributes:
+        now: the time at the broker.
+        summaries_in_use: digests of the newest summaries of the other sites.
+        postponed: number of objects that were too new to tell.
+    """
+
+    objects: ObjectStore
+    now: datetime
+    summaries_in_use: Collection[str]
+    has_open_runs: bool
+    postponed: int = 0
+
+    async def erase(self, entries: Iterable[ObjectEntry], eraser: Eraser) -> None:
+        """Erase those of these objects that can be from a site, and such uploads that belong to no object."""
+        for entry in entries:
+            ref = ref_of(entry.meta)
+            if ref.sha256 in self.summaries_in_use:
+                continue
+            if await self._is_summary(ref) or self._is_due(entry.meta.nuid, entry.stored_at):
+                await eraser.erase_object(entry)
+        for upload, stored_at in await self.objects.bucket.orphans():
+            if self._is_due(upload, stored_at):
+                await self.objects.bucket.delete_upload(upload, eraser.reason, erase=True)
+
+    async def _is_summary(self, ref: Ref) -> bool:
+        if ref.media_type != JSON_TYPE or ref.size > MAX_SITE_BYTES:
+            return False
+        try:
+            content = json.loads(await self.objects.get(ref))
+        except (ObjectMissingError, ObjectCorruptError, ValueError, RecursionError):
+            return False
+        return isinstance(content, dict) and content.keys() >= _KEYS_OF_A_SUMMARY
+
+    def _is_due(self, upload: str, stored_at: datetime) -> bool:
+        role, _, _ = upload.rpartition(".")
+        if role and role not in _WRITERS:
+            return False
+        # On a broker without roles, an upload can also belong to a run that is about to start.
+        may_be_in_use = self.has_open_runs or not role or stored_at > self.now
+        if may_be_in_use and self.now - stored_at < EVENT_DELAY:
+            self.postponed += 1
+            return False
+        return True

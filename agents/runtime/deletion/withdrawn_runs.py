@@ -1,0 +1,28 @@
+"""Tell from a run's events whether a site was withdrawn from it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from fedbus.agents.core.schemas.events import SiteWithdrawn
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.envelope import Stored
+
+
+class SiteWithdrawnError(FedbusError):
+    """A site was [withdrawn](maintenance.md#withdraw-a-site) from this run, so nobody can compute it again.
+
+    Its reports and models still work.
+    """
+
+    code = "site_withdrawn"
+
+
+def check_not_withdrawn(events: Iterable[Stored]) -> None:
+    """Raise SiteWithdrawnError if a withdrawal has erased some events of this run."""
+    for stored in events:
+        if isinstance(data := stored.event.data, SiteWithdrawn):
+            raise SiteWithdrawnError(
+                f"{data.run} cannot be computed again: the site {data.user} was withdrawn, and its data are deleted",
+                hint="fedbus report and fedbus model export still work",
+            )
