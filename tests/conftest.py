@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import fcntl
 import gc
 import logging
 import os
 import sys
+import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
@@ -53,6 +55,11 @@ os.environ["no_proxy"] = ",".join(
 MACHINE_CERTIFICATES = "MACHINE_SSL_CERT_FILE"
 os.environ.setdefault(MACHINE_CERTIFICATES, os.environ.get("SSL_CERT_FILE", ""))
 os.environ["SSL_CERT_FILE"] = str(Path(__file__).parent / "one_certificate.pem")
+
+# Commands note revocations in the operator's home folder.
+_STATE = tempfile.TemporaryDirectory(prefix="state-of-tests-")
+atexit.register(_STATE.cleanup)
+os.environ["XDG_STATE_HOME"] = _STATE.name
 
 T = TypeVar("T")
 BuiltOnce = Callable[[str, Callable[[Path], object]], Path]

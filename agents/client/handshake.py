@@ -23,7 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
     Welcome,
     parse_server_message,
 )
-from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.address import Address, process_headers
 from fedbus.agents.runtime.machine import websocket_proxy
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
@@ -95,7 +95,13 @@ async def open_socket(
     opening = connect if follows_redirects else _ConnectDirectly
     try:
         async with opening(
-            url, ssl=tls, proxy=proxy, compression=None, max_size=2 * MAX_TEXT_BYTES, close_timeout=CLOSE_S
+            url,
+            ssl=tls,
+            proxy=proxy,
+            compression=None,
+            max_size=2 * MAX_TEXT_BYTES,
+            close_timeout=CLOSE_S,
+            additional_headers=process_headers(),
         ) as socket:
             yield socket
     except InvalidStatus as error:

@@ -22,8 +22,10 @@ from fedbus.agents.core.client_protocol.access import (
     Required,
     TokenBucket,
 )
+from fedbus.agents.core.schemas.events import MAX_PROCESS_ID
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import abort_connection
+from fedbus.agents.runtime.address import PROCESS_HEADER
 from fedbus.agents.runtime.machine import is_loopback
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.tokens import POLL_S
@@ -203,6 +205,11 @@ def address_of(scope: Scope) -> str:
     """Return the IP address of a request's peer."""
     client = scope.get("client")
     return str(client[0]) if client else "unknown"
+
+
+def process_of(scope: Scope) -> str:
+    """Return the ID of the process that has sent a request, or an empty text."""
+    return Headers(scope=scope).get(PROCESS_HEADER, "")[:MAX_PROCESS_ID]
 
 
 def _bearer(scope: Scope) -> str:

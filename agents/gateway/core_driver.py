@@ -24,8 +24,10 @@ from fedbus.agents.core.client_protocol.error_codes import NOT_READING, CloseRea
 from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
+from fedbus.agents.core.client_protocol.seats import Seats
 from fedbus.agents.core.schemas.events import RoundPlanned, RunFinished, RunStarted, TaskAssigned
 from fedbus.agents.gateway.access import Access
+from fedbus.agents.gateway.access_log import AccessLog
 from fedbus.agents.gateway.commit_pipeline import CommitPipeline
 from fedbus.agents.gateway.lease_tokens import LeaseSigner
 from fedbus.agents.gateway.object_cache import ObjectCache
@@ -128,6 +130,8 @@ class CoreDriver:
         self._signer = LeaseSigner(bus)
         self.core = GatewayCore(settings, time.monotonic(), self._signer.sign)
         self.runs = self.core.runs
+        self.seats = Seats(self.core.clients)
+        self.access_log = AccessLog(bus, self.runs.site_data)
         self.documents = RunDocuments(bus)
         self.object_cache = ObjectCache(bus.objects)
         self.open_runs_changed = asyncio.Event()
@@ -362,6 +366,7 @@ class CoreDriver:
             may_bring = self.core.pool.may_bring
             unknown = [lease for lease in dict.fromkeys(hello.resume) if may_bring(hello.client, lease)]
             brought = await self._signer.verify(hello.client, grant.name, unknown)
+            self.seats.check_socket(grant, connection.process, time.monotonic())
         except AccessRefusedError as error:
             presence.turned_away(connection, error, time.monotonic())
         else:

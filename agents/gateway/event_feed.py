@@ -42,7 +42,7 @@ class EventFeed:
 
     A slow reader gets events late, and progress messages that it cannot take are dropped. The feed of an unknown run
     stays open, because a browser's ``EventSource`` does not reconnect after an error. With ``?wait=0`` the status is
-    404 instead. A helper or a site gets that status for every run that does not name it."""
+    404 instead. A helper, site or researcher gets that status for every run that does not name it."""
 
     def __init__(self, driver: CoreDriver, stop: asyncio.Event) -> None:
         self._driver = driver
@@ -89,6 +89,8 @@ class EventFeed:
         # Ask the broker, because this gateway may not have read a new run yet.
         if grant.helper is not None:
             return await run_of_helper(self._bus, run, grant.helper) is None
+        if grant.researcher is not None:
+            return await self._driver.documents.owner_of(run) != grant.researcher
         if grant.site is not None:
             start = await self._bus.find(filter_of(RunStarted, run=run))
             return not (start and isinstance(it := start.event.data, RunStarted) and grant.site in it.config.sites)
@@ -116,6 +118,10 @@ class EventFeed:
     async def _queue_events(self, run: str, since: int, scope: Scope, queue: asyncio.Queue[str]) -> None:
         grant: Grant = scope[GRANT]
         is_reduced = bool(grant.site or grant.helper) and has_first_revision(scope)
+        site_data = self._driver.runs.site_data
+        # The gateway may not have recalled a finished run yet, and the feed may begin after its first event.
+        if started := await self._driver.documents.start_of(run):
+            site_data.fold(started)
         async with self._bus.follow(events_of(run), after=since) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
@@ -125,6 +131,7 @@ class EventFeed:
                     continue
                 # The reader may request the event's objects next. The gateway must know by then which ones are secret.
                 await self._driver.reached(item.sequence, within_s=LAG_S)
+                await self._driver.access_log.read(grant, site_data.in_event(item.event.data))
                 body = item.event.to_json()
                 text = first_vocabulary().reduce_event(body) if is_reduced else body.decode()
                 if text is not None:

@@ -13,10 +13,12 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import LAG_S, CoreDriver
 from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
 from fedbus.agents.gateway.run_objects import ObjectsByRun
+from fedbus.agents.gateway.site_presence import SitePresence
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
 
@@ -61,10 +63,12 @@ class ObjectPaths:
     """The endpoint ``GET /objects/<sha256>``.
 
     Objects that clients may not read, such as held-out examples, get the same response as missing objects. For a token
-    for one run or of a site, these are also all objects that ``ObjectsByRun`` does not list.
+    for one run or of a site, these are also all objects that ``ObjectsByRun`` does not list. So it is for
+    researchers, who also get the summaries of the sites.
     """
 
-    def __init__(self, driver: CoreDriver) -> None:
+    def __init__(self, driver: CoreDriver, presence: SitePresence) -> None:
+        self._presence = presence
         self._driver = driver
         self._bus = driver.bus
         self._location = driver.location
@@ -88,10 +92,13 @@ class ObjectPaths:
             return _not_ready()
         try:
             ref = await self._find(sha256)
-            if ref is not None and ref.media_type != DOCUMENT and not grant.allows("work"):
+            if ref is None:
+                return _missing()
+            if ref.media_type != DOCUMENT and not (grant.allows("work") or grant.researcher):
                 message = f"this token has the role {grant.role}, but train is required"
                 return refusal(AccessRefusedError("role", message))
-            return await self._respond(request, ref) if ref else _missing()
+            await self._record(grant, sha256)
+            return await self._respond(request, ref)
         except FedbusError as error:
             # The remembered reference may be outdated.
             self._refs.pop(sha256, None)
@@ -105,7 +112,25 @@ class ObjectPaths:
         self._refs.clear()
         self._cache.clear()
 
+    async def _record(self, grant: Grant, sha256: str) -> None:
+        senders = [site for site, summary in self._presence.summaries.items() if summary.sha256 == sha256]
+        await self._driver.access_log.read(grant, [SiteData(site, None, "summary") for site in senders])
+        await self._driver.access_log.read_object(grant, sha256)
+
+    async def _is_for_researcher(self, sha256: str, researcher: str) -> bool:
+        offering = (it for it in self._presence.states() if it.state != "revoked" and it.withheld != "declined")
+        if any(it.summary and it.summary.sha256 == sha256 for it in offering):
+            return True
+        await self._driver.wait_for_recall()
+        async with asyncio.timeout(LAG_S):
+            for run in reversed(self._driver.runs.of_researcher(researcher)):
+                if await self._of_runs.shares(run, sha256):
+                    return True
+        return False
+
     async def _is_hidden(self, sha256: str, grant: Grant) -> bool:
+        if grant.researcher is not None and not await self._is_for_researcher(sha256, grant.researcher):
+            return True
         if grant.site is not None and not await self._is_of_site(sha256, grant.site):
             return True
         if grant.run is not None:

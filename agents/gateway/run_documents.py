@@ -35,13 +35,23 @@ class RunDocuments:
 
     async def dataset_of(self, run: str) -> RunDataset | None:
         """Return the dataset of a run; None if the run is unknown or its dataset cannot be read."""
+        started = await self.start_of(run)
+        return await self._dataset(started) if started else None
+
+    async def owner_of(self, run: str) -> str | None:
+        """Return the researcher who has started a run, if one has."""
+        started = await self.start_of(run)
+        return started.owner if started else None
+
+    async def start_of(self, run: str) -> RunStarted | None:
+        """Return the first event of a run from the broker; None if the run is unknown."""
         try:
             stored = await self._bus.find(events_of_type(RunStarted.TYPE, valid_token(run)))
         except FedbusError:
             return None
         if stored is None or not isinstance(stored.event.data, RunStarted):
             return None
-        return await self._dataset(stored.event.data)
+        return stored.event.data
 
     async def _dataset(self, started: RunStarted) -> RunDataset | None:
         try:

@@ -1,4 +1,4 @@
-"""Find out which objects a site, or a token for one run, may download.
+"""Find out which objects a site, a researcher, or a token for one run, may download.
 
 Objects are named by their content, and several runs can share one. So an object belongs to a run if an event of the run
 names it. The events are read from the stream on demand, which works alike for open and finished runs, and after a
@@ -78,6 +78,10 @@ class ObjectsByRun:
                 if wanted > index.through:
                     await self._read(run, index)
         return index.has(sha256, site)
+
+    async def shares(self, run: str, sha256: str) -> bool:
+        """Return whether the object belongs to the run as a whole, and is no state of a user."""
+        return await self.has(run, sha256) and sha256 in self._indexes[run].digests
 
     async def _read(self, run: str, index: _Index) -> None:
         async with contextlib.aclosing(stored_events(self._bus, events_of(run), after=index.through)) as events:

@@ -31,6 +31,7 @@ from fedbus.agents.gateway.host_guard import HostGuard, own_names
 from fedbus.agents.gateway.objects import ObjectPaths
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.request_body import Handler
+from fedbus.agents.gateway.second_process import for_first_process
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.shared_model import ModelPath
 from fedbus.agents.gateway.site_presence import SitePresence
@@ -180,10 +181,10 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
 
     origins = OriginRule(usable_origins(settings.origins), is_open=is_open)
     package = ClientPaths(ClientPackage(settings.static_dir), origins)
-    objects = ObjectPaths(driver)
+    presence = SitePresence(driver)
+    objects = ObjectPaths(driver, presence)
     feed = EventFeed(driver, stop)
     helpers = HelperPaths(driver, stop)
-    presence = SitePresence(driver)
     sites = SitePaths(driver, presence, stop)
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
@@ -232,7 +233,8 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         return Route(f"/helpers/{{helper}}/{path}", guard("help", endpoint(for_helper(handler))), methods=[method])
 
     def of_site(path: str, handler: Handler, method: str = "POST") -> Route:
-        return Route(f"/site/{path}", guard("site", endpoint(sites.served(handler))), methods=[method])
+        served = for_first_process(driver, sites.served(handler))
+        return Route(f"/site/{path}", guard("site", endpoint(served)), methods=[method])
 
     routes = [
         *Telemetry("gateway", [source], driver.bus).routes(guard=partial(guard, "watch")),

@@ -15,7 +15,7 @@ from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.messages import frames_of
 from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
-from fedbus.agents.gateway.access import address_of
+from fedbus.agents.gateway.access import address_of, process_of
 from fedbus.agents.gateway.core_driver import CoreDriver, Outbox
 from fedbus.agents.gateway.cross_origin import OriginRule
 from fedbus.agents.gateway.revisions import has_first_revision
@@ -87,6 +87,7 @@ class ClientSocket:
             await socket.accept()
             outbox = Outbox()
             connection = self._driver.connect(outbox, address)
+            connection.process = process_of(socket.scope)
             async with background(_write(socket, outbox, connection)):
                 if await self._handshake(socket, connection, evicted):
                     self._pending.leave(evicted, address)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import functools
+import os
+import secrets
 import ssl
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,6 +13,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.tls import client_context
 
+PROCESS_HEADER = "Fedbus-Process"
 TRYING_AGAIN = "; trying again"
 """End of the log lines of a client that cannot join its gateway. Commands that start clients search for it in the
 logs."""
@@ -79,6 +83,17 @@ class Address:
         For an ``http`` URL, they trust no authority, because loading all of the system's takes 50 ms.
         """
         return self.tls() or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+
+def process_headers() -> dict[str, str]:
+    """Return the header by which a gateway tells this process from another one with the same token."""
+    return {PROCESS_HEADER: _random_id(os.getpid())}
+
+
+@functools.cache
+def _random_id(pid: int) -> str:
+    """Return a random ID. It is cached by ``pid``, so that a forked process gets its own."""
+    return secrets.token_hex(16)
 
 
 def certificate_problem(error: BaseException | None) -> str:

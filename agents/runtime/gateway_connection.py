@@ -24,7 +24,7 @@ import httpx
 from pydantic import BaseModel
 
 from fedbus.agents.core.client_protocol.vocabulary import REVISION, name_of, own_vocabulary
-from fedbus.agents.runtime.address import Address, GatewayUnreachableError, why_unreachable
+from fedbus.agents.runtime.address import Address, GatewayUnreachableError, process_headers, why_unreachable
 from fedbus.agents.runtime.machine import uses_proxy
 from fedbus.bus.errors import FedbusError, MalformedEventError
 from fedbus.bus.process.logs import ThrottledLog
@@ -80,6 +80,15 @@ class RequestRefusedError(FedbusError):
     def concerns_token(self) -> bool:
         """Whether the token is wrong, has ended, or has another role or name."""
         return self.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+
+
+class SiteTakenError(FedbusError):
+    """Another process is connected with this site's token, and keeps its place. The coordinator's audit shows this.
+
+    Stop that process first. If it is not yours, ask for a new invitation at once. Each data set needs its own name.
+    """
+
+    code = "site_taken"
 
 
 class ForeignAnswerError(GatewayUnreachableError):
@@ -158,10 +167,10 @@ class GatewayConnection:
         self._list_digest = hashlib.sha256(body).hexdigest()
         return listed
 
-    async def events(self, run: str) -> AsyncGenerator[FeedEvent | None, None]:
-        """Yield all events of a run: the stored ones, then None, then new ones. This ends only with an error."""
+    async def events(self, run: str, *, since: int = 0) -> AsyncGenerator[FeedEvent | None, None]:
+        """Yield a run's events after ``since``: the stored ones, then None, then new ones. Only an error ends this."""
         skipped = ThrottledLog(lambda line: log.warning("%s: %s", run, line, extra={"run": run}))
-        async with self._request("GET", f"/runs/{run}/events", {"wait": "0"}) as response:
+        async with self._request("GET", f"/runs/{run}/events", {"wait": "0", "since": str(since)}) as response:
             async for message in _feed_messages(response):
                 if message.startswith(b"event: caught-up\n"):
                     yield None
@@ -210,6 +219,7 @@ async def check_status(response: httpx.Response) -> None:
 
     Raises:
         RequestRefusedError: the gateway itself refuses the request.
+        SiteTakenError: another process uses the token of this site.
         ForeignAnswerError: something else refuses or redirects it.
         GatewayUnreachableError: the gateway or its proxy is busy or has a fault.
     """
@@ -219,6 +229,9 @@ async def check_status(response: httpx.Response) -> None:
     text = (await _beginning(response, MAX_REFUSAL_BYTES)).decode(errors="replace").strip()
     is_text = response.headers.get("content-type", "").startswith("text/plain")
     shown = text[:SHOWN_CHARACTERS] if is_text else response.reason_phrase
+    if is_text and status == HTTPStatus.FORBIDDEN and text.endswith(code := f" [{SiteTakenError.code}]"):
+        hint = "stop it first; if it is not yours, ask the coordinator for a new token: fedbus site invite NAME"
+        raise SiteTakenError(shown.removesuffix(code), hint=hint)
     if is_text and status in _REFUSALS and re.fullmatch(_REFUSALS[status], text, re.DOTALL):
         raise RequestRefusedError(status, shown)
     if response.is_server_error or status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS):
@@ -235,7 +248,7 @@ def http_client(address: Address) -> httpx.AsyncClient:
     return httpx.AsyncClient(
         base_url=address.url,
         # Responses are never unpacked, because a small compressed one can fill the memory.
-        headers=address.headers | {"Accept-Encoding": "identity"},
+        headers=address.headers | process_headers() | {"Accept-Encoding": "identity"},
         verify=address.http_tls(),
         trust_env=uses_proxy(address.url),
         timeout=SILENCE_S,

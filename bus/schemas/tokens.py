@@ -17,6 +17,8 @@ from pydantic import AwareDatetime, Field, StringConstraints, model_validator
 from fedbus.bus.schemas.values import Frozen, Name, Sha256, SiteName, optional
 
 _PREFIX = "fb"
+_RESEARCH_MARK = "research-"
+"""Begins the secret of a researcher's token. Commands then know, without asking, that they have to use the gateway."""
 _ID_BYTES, _SECRET_BYTES = 6, 32
 
 COMMAND_NOTE = "fedbus clients"
@@ -116,7 +118,8 @@ def new_token(
         The token, which is not stored and cannot be shown again, and the record to store.
     """
     name = secrets.token_hex(_ID_BYTES)
-    token = f"{_PREFIX}_{name}_{secrets.token_urlsafe(_SECRET_BYTES)}"
+    mark = _RESEARCH_MARK if researcher else ""
+    token = f"{_PREFIX}_{name}_{mark}{secrets.token_urlsafe(_SECRET_BYTES)}"
     record = TokenRecord(
         id=name,
         role=role,
@@ -141,6 +144,17 @@ def holder_of(site: str) -> str:
 def invited_sites(records: Iterable[TokenRecord], now: datetime) -> dict[str, bool]:
     """Return whether each site that was ever invited has a valid token, sorted by name."""
     return dict(sorted((record.site, record.ended(now) is None) for record in records if record.site))
+
+
+def expired_sites(records: Iterable[TokenRecord], now: datetime) -> set[str]:
+    """Return the sites whose newest invitation has expired, and was not revoked."""
+    newest = {record.site: record for record in sorted(records, key=lambda record: record.created) if record.site}
+    return {site for site, record in newest.items() if record.ended(now) and not record.revoked}
+
+
+def is_of_researcher(token: str) -> bool:
+    """Return whether a token has the form of a researcher's."""
+    return token.startswith(f"{_PREFIX}_{id_of(token)}_{_RESEARCH_MARK}")
 
 
 def operators_token(password: str) -> str:

@@ -17,7 +17,16 @@ from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, Progress, RunD
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.tokens import Role, TokenRecord, TokenRole, digest_of, holder_of, id_of, invited_sites
+from fedbus.bus.schemas.tokens import (
+    Role,
+    TokenRecord,
+    TokenRole,
+    digest_of,
+    expired_sites,
+    holder_of,
+    id_of,
+    invited_sites,
+)
 
 ROLES: tuple[Role, ...] = get_args(Role)
 """The roles in ascending order. Each includes the rights of those before it."""
@@ -85,6 +94,9 @@ class Grant:
         helper: with the role ``help``, the only helper that the token speaks for.
         site: with the role ``site``, the only site that the token speaks for.
         run: the only run that the token opens; None for all runs.
+        researcher: with the role ``research``, the person whose runs the token opens.
+        token_id: the ID of a stored token.
+        end_reason: why the token has ended; empty while it is valid.
     """
 
     name: str
@@ -97,6 +109,20 @@ class Grant:
     helper: str | None = None
     run: str | None = None
     site: str | None = None
+    researcher: str | None = None
+    token_id: str = ""
+    end_reason: str = ""
+
+    @property
+    def token(self) -> str:
+        """The token's ID, or the name of a token that has none."""
+        return self.token_id or self.name
+
+    @property
+    def person(self) -> str:
+        """Who acts with the token, for events and the audit trail."""
+        unnamed = f"the {self.role} token {self.token_id}" if self.token_id else f"the {self.name} token"
+        return self.researcher or self.helper or self.site or unnamed
 
     @contextlib.contextmanager
     def notifying(self, callback: Callable[[str], None]) -> Iterator[None]:
@@ -143,7 +169,7 @@ class Grant:
         """Return whether the token gets this message of a run that it may follow."""
         if isinstance(message, OpenRunsCheckpoint | RunDeleted):
             # These events name other runs.
-            return self.run is None and self.site is None
+            return not (self.run or self.site or self.researcher)
         if self.site is not None:
             return getattr(message, "user", self.site) == self.site
         # A site can be a helper, too.
@@ -218,6 +244,10 @@ class AccessTable:
         """Return whether each invited site has a valid token."""
         return invited_sites(self._records.values(), now)
 
+    def expired_sites(self, now: datetime) -> set[str]:
+        """Return the sites whose invitation has expired."""
+        return expired_sites(self._records.values(), now)
+
     def update(self, records: Iterable[TokenRecord], now: datetime) -> None:
         """Replace the token records, and end the grants of tokens that are not valid any more."""
         self._records = {record.id: record for record in records}
@@ -248,6 +278,7 @@ class AccessTable:
             ended = record.ended(now) if record is not None else "the token does not exist any more"
             if ended is not None:
                 del self._grants[name]
+                grant.end_reason = ended
                 self._end(grant, ended)
 
     def _find(self, token: str, now: datetime, after_failures: bool) -> Grant:
@@ -271,7 +302,15 @@ class AccessTable:
         rate_limit = TokenBucket(record.limits.bytes_per_s)
         name = holder_of(record.site) if record.site else record.id
         grant = Grant(
-            name, record.role, record.limits.clients, rate_limit, helper=record.helper, run=record.run, site=record.site
+            name,
+            record.role,
+            record.limits.clients,
+            rate_limit,
+            helper=record.helper,
+            run=record.run,
+            site=record.site,
+            researcher=record.researcher,
+            token_id=record.id,
         )
         return self._grants.setdefault(record.id, grant)
 

@@ -41,6 +41,7 @@ class ClientSession:
         last_frame_at: time of its last frame.
         pushed: digests of the latest objects that were pushed to the client.
         refused_runs: the runs in which the client does not take part.
+        process: the random ID of the client's process, if it has sent one.
     """
 
     rate_limit: TokenBucket
@@ -55,6 +56,7 @@ class ClientSession:
     last_frame_at: float = float("-inf")
     pushed: dict[str, None] = field(default_factory=dict)
     refused_runs: set[str] = field(default_factory=set)
+    process: str = ""
 
     @property
     def client(self) -> str:

@@ -20,6 +20,7 @@ from fedbus.agents.core.client_protocol.absence import Attendance
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
+from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
 from fedbus.agents.core.rounds.settings import uses_methods
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
@@ -204,6 +205,7 @@ class Runs:
         after: the gateway started to read the stream after this sequence. All runs that started up to it are finished.
         knows_all: True once finished runs have been read, too.
         of_sites: the runs that name each site, open or finished.
+        site_data: which events and objects have data of sites.
         attendance: what the sites of each open run still owe, if it has any.
         models: the model that the pages of each open run use.
     """
@@ -214,6 +216,8 @@ class Runs:
         """A run's end may be read before ``recall`` adds its start. Until then, its summary is not listed."""
         self._open: dict[str, _OpenRun] = {}
         self.of_sites = defaultdict[str, list[str]](list)
+        self.site_data = SiteDataIndex()
+        self._owners: dict[str, str] = {}
         self.attendance: dict[str, Attendance] = {}
         self.models: dict[str, ModelInUse] = {}
         self._deleted: set[str] = set()
@@ -261,6 +265,7 @@ class Runs:
             self.models[data.run].fold(data)
         if data.run in self.attendance:
             self.attendance[data.run].fold(data)
+        self.site_data.fold(data)
         self._summaries[data.run].fold(stored)
         run = self._open.get(data.run)
         return None if run is None else self._update(run, data)
@@ -279,6 +284,9 @@ class Runs:
     def _keep_facts(self, started: RunStarted, dataset: RunDataset | None) -> None:
         if started.config.visitors:
             self._with_visitors.add(started.run)
+        if started.owner:
+            self._owners[started.run] = started.owner
+        self.site_data.fold(started)
         for site in started.config.sites:
             self.of_sites[site].append(started.run)
         if dataset is not None:
@@ -342,6 +350,10 @@ class Runs:
     def with_site(self, site: str) -> tuple[str, ...]:
         """Return the open runs that name this site, oldest first."""
         return tuple(name for name, run in self._open.items() if site in run.config.sites)
+
+    def of_researcher(self, researcher: str) -> tuple[str, ...]:
+        """Return the runs that a researcher has started, open or finished."""
+        return tuple(run for run, owner in self._owners.items() if owner == researcher and run not in self._deleted)
 
     def is_for(self, site: str | None, run: str) -> bool:
         """Return whether a run can have tasks for this site, or with None for other clients. An unread one can."""

@@ -719,12 +719,24 @@ SITES_EVERY_S = 0.5
 """Seconds between two ``SitesSeen`` of a gateway."""
 
 
+MAX_PROCESS_ID = 32
+
+
+class TakenSeat(Frozen):
+    """The process that is connected with the token of a site."""
+
+    token: Name = Field(description="ID of the token")
+    process: str = Field(max_length=MAX_PROCESS_ID, description="random ID of the process; empty for earlier versions")
+    silent_s: float = Field(description="seconds since its last message")
+
+
 class SitesSeen(Live):
     """A gateway lists the invited sites, and says which are connected to it. It does so twice a second."""
 
     TYPE = "sites"
     PUBLISHERS = (GATEWAY,)
     sites: Annotated[tuple[SiteState, ...], Field(max_length=MAX_SITES)] = Field(description="sites with a valid token")
+    seats: tuple[TakenSeat, ...] = optional((), "the processes of sites that are connected to this gateway")
 
 
 class Heartbeat(Live):

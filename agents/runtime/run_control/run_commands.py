@@ -19,6 +19,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.run_control.accountability import local_user
 from fedbus.agents.runtime.run_control.run_lookup import (
     RoundChoice,
     end_of,
@@ -28,7 +29,7 @@ from fedbus.agents.runtime.run_control.run_lookup import (
     first_event,
     is_deleted,
 )
-from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_setup import NOBODY, Starter, start_run
 from fedbus.agents.runtime.run_control.run_sources import AnySources, StoredSources
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import EventBus
@@ -82,6 +83,7 @@ async def begin_run(
     first_round: bool = False,
     awaits_labeller: bool = True,
     simulated: Simulated | None = None,
+    starter: Starter | None = None,
 ) -> RunStarted:
     """Store a run's data and model on the bus if they are not there yet, and publish the run's start.
 
@@ -90,6 +92,7 @@ async def begin_run(
         awaits_labeller: wait up to ``REFUSAL_S`` seconds for the labeller's first labels or its refusal. Set it to
             false if the caller labels the run itself.
         simulated: how the run is simulated, if it is.
+        starter: who starts a run at sites. Default: the local user.
 
     Raises:
         RunNameTakenError: a run of this name exists.
@@ -97,8 +100,9 @@ async def begin_run(
         FedbusError: data or model are missing, damaged or do not match, or a setting is unknown.
     """
     await check_free(bus, run)
+    named = (starter or Starter(local_user())) if _names_people(config, simulated) else NOBODY
     try:
-        started = await start_run(bus, run, config, sources, simulated)
+        started = await start_run(bus, run, config, sources, simulated, named)
     except ConflictingEventError:
         # Another operator started a run of this name after the check.
         await check_free(bus, run)
@@ -108,6 +112,11 @@ async def begin_run(
     if first_round:
         await bus.publish(RoundStarted(run=run, round=1))
     return started
+
+
+def _names_people(config: RunConfig, simulated: Simulated | None) -> bool:
+    """Return whether a run's events say who acts. Simulations have to repeat exactly, and other runs can be public."""
+    return bool(config.sites) and simulated is None
 
 
 async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
@@ -155,25 +164,27 @@ async def go_back(bus: EventBus, run: str, choice: RoundChoice) -> tuple[int, in
     raise RoundRefusedError(f"round {number} of {run} is already requested", hint="try again once it is planned")
 
 
-async def cancel_run(bus: EventBus, run: str, reason: str = "") -> RunFinished:
+async def cancel_run(bus: EventBus, run: str, reason: str = "", *, by: str = "") -> RunFinished:
     """Cancel a run. Return the event that ended it, which is an earlier one if the run had already ended.
+
+    Args:
+        by: who cancels a run at sites. Default: the local user.
 
     Raises:
         RunUnknownError: the bus has no run of this name.
         RunStartLostError: the broker has lost the event that started the run.
         MalformedSubjectError: the run's name is invalid.
     """
-    await find_run(bus, run)
+    started = await find_run(bus, run)
     if (ended := await end_of(bus, run)) is not None:
         return ended
     models = len(await events_so_far(bus, run, ModelPublished))
-    cancelled = RunFinished(run=run, status="cancelled", reason=reason[:500], rounds=models)
-    try:
+    person = (by or local_user()) if _names_people(started.config, started.simulated) else ""
+    cancelled = RunFinished(run=run, status="cancelled", reason=reason[:500], rounds=models, by=person)
+    # The run may have ended after the check.
+    with contextlib.suppress(ConflictingEventError):
         await bus.publish(cancelled)
-    except ConflictingEventError:
-        # The run ended after the check.
-        return await end_of(bus, run) or cancelled
-    return cancelled
+    return await end_of(bus, run) or cancelled
 
 
 async def _check_refusal(bus: EventBus, run: str) -> None:

@@ -11,7 +11,7 @@ import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 from pydantic import ValidationError
@@ -71,8 +71,23 @@ _GROUP_SIZE = 50
 """Number of users in a group. If their examples are small, they are stored in batches, which is faster."""
 
 
+class Starter(NamedTuple):
+    """Who starts a run, as ``RunStarted`` names them."""
+
+    by: str = ""
+    owner: str | None = None
+
+
+NOBODY = Starter()
+
+
 async def start_run(
-    bus: EventBus, run: str, config: RunConfig, sources: AnySources | StoredSources, simulated: Simulated | None = None
+    bus: EventBus,
+    run: str,
+    config: RunConfig,
+    sources: AnySources | StoredSources,
+    simulated: Simulated | None = None,
+    starter: Starter = NOBODY,
 ) -> RunStarted:
     """Store those of a run's artifacts and data that are not in the object store yet, and publish its start.
 
@@ -102,7 +117,7 @@ async def start_run(
         stored = await _put_for_code(bus, config, sources, sources.code)
     else:
         stored = await put_sources(bus, config, sources)
-    return await publish_start(bus, run, config, stored, simulated)
+    return await publish_start(bus, run, config, stored, simulated, starter)
 
 
 def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
@@ -233,7 +248,12 @@ async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> R
 
 
 async def publish_start(
-    bus: EventBus, run: str, config: RunConfig, sources: StoredSources, simulated: Simulated | None
+    bus: EventBus,
+    run: str,
+    config: RunConfig,
+    sources: StoredSources,
+    simulated: Simulated | None,
+    starter: Starter = NOBODY,
 ) -> RunStarted:
     """Publish the start of a run whose data and model are stored.
 
@@ -260,6 +280,8 @@ async def publish_start(
         users=config.users,
         partition=sources.partition,
         simulated=simulated,
+        by=starter.by,
+        owner=starter.owner,
         forked_from=sources.forked_from,
         batch_norms=batch_norms,
         findings=sources.findings,

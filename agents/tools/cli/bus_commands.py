@@ -1,19 +1,35 @@
-"""Write commands that connect to the broker of a running fedbus."""
+"""Write commands that connect to a running fedbus: to its broker, or for a researcher to its gateway."""
 
 from __future__ import annotations
 
 import asyncio
 import functools
+import os
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
-from typing import Any, ParamSpec
+from typing import TYPE_CHECKING, Any, ParamSpec
+from urllib.parse import urlsplit
 
+from fedbus.agents.client.settings import ClientSettings
+from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import use_running_fedbus
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.run_control.removals import restore_warning
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
+from fedbus.agents.runtime.settings import variable
+from fedbus.agents.tools.cli.console import print_notice
+from fedbus.agents.tools.cli.token_options import given_login
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import OPERATOR
+from fedbus.bus.schemas.tokens import is_of_researcher
+
+if TYPE_CHECKING:
+    from fedbus.agents.runtime.run_control.gateway_bus import GatewayBus
 
 P = ParamSpec("P")
+_URL = variable(ClientSettings, "url")
+_TOKEN = variable(ClientSettings, "join_token")
 
 
 def asynchronous(command: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
@@ -33,4 +49,56 @@ def connected(command: str, *, writes: bool = False, role: str = OPERATOR) -> Ab
         command: name of the command, for the broker's connection list.
         writes: create missing streams. A command that only reads gets a ``NoStreamsError`` instead.
     """
+    if is_of_researcher(os.environ.get(_TOKEN, "")):
+        raise WrongUsageError(
+            "this command is for the coordinator, and you have a researcher's token",
+            hint=f"on the coordinator's machine, unset {_TOKEN}",
+        )
     return Bus.connect(use_running_fedbus(role=role), name=command, wait_s=CONNECT_S, create_streams=writes)
+
+
+def reached(command: str, *, writes: bool = False) -> AbstractAsyncContextManager[Bus | GatewayBus]:
+    """Connect to the gateway if the command has a researcher's token, and otherwise as ``connected`` does."""
+    if (address := researchers_address()) is None:
+        return connected(command, writes=writes)
+    # Imported here, because the HTTP client loads slowly.
+    from fedbus.agents.runtime.run_control.gateway_bus import GatewayBus
+
+    return GatewayBus.connect(address)
+
+
+def researchers_address() -> Address | None:
+    """Return the gateway and the token of a researcher, from options or variables. Return None for the operator."""
+    given_url, given_token = given_login.get()
+    token = (given_token or os.environ.get(_TOKEN, "")).strip()
+    if not (is_of_researcher(token) and token.isascii() and token.isprintable()):
+        if given_url or given_token:
+            raise WrongUsageError(
+                "through a gateway, this command needs a researcher's token",
+                hint="the coordinator creates one: fedbus token create --role research --name NAME",
+            )
+        return None
+    url = given_url or os.environ.get(_URL, "")
+    if not _keeps_secrets(url):
+        raise WrongUsageError(
+            f"name the coordinator with --gateway or {_URL}, as in https://fl.example",
+            hint="plain HTTP works only on this machine, because others on the network could read the token",
+        )
+    return Address(url.rstrip("/"), token, ClientSettings().ca)
+
+
+def _keeps_secrets(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        if not parts.hostname or parts.port == 0:
+            return False
+    except ValueError:
+        return False
+    return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname))
+
+
+async def warn_of_restore(bus: Bus | GatewayBus) -> None:
+    """Tell the operator which commands a restore from a backup has undone."""
+    if isinstance(bus, Bus):
+        for line in (await restore_warning(bus)).splitlines():
+            print_notice(line)

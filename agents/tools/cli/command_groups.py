@@ -18,6 +18,7 @@ from typer.main import get_command, get_group
 
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.cli.help_screens import first_sentence, option_row, print_command_help, print_help
+from fedbus.agents.tools.cli.token_options import added_options, applied_options
 from fedbus.bus.errors import FedbusError
 
 COMMAND_ALIASES = {"page": "dashboard", "import": "import-json"}
@@ -85,7 +86,11 @@ class AliasGroup(TyperGroup):
 
 
 class AliasCommand(TyperCommand):
-    """A command that accepts the aliases of its options too."""
+    """A command that accepts the aliases of its options too, and a token in a file."""
+
+    def __init__(self, *arguments: Any, **attributes: Any) -> None:
+        super().__init__(*arguments, **attributes)
+        self.params += added_options(self)
 
     def get_params(self, ctx: Any) -> list[Any]:
         """Add ``--help-all``."""
@@ -100,7 +105,8 @@ class AliasCommand(TyperCommand):
         options = () if ctx.params.get("config_file") else self.params
         token = _available_options.set(frozenset(name for option in options for name in option.opts))
         try:
-            return super().invoke(ctx)
+            with applied_options(ctx):
+                return super().invoke(ctx)
         except WrongUsageError as error:
             raise typer.BadParameter(spelled("; ".join(filter(None, (error.message, error.hint)))), ctx) from None
         except FedbusError as error:

@@ -63,7 +63,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             rounds = data.config.rounds_in_words
             users = f"at {first_of(list(view.real_users), SHOWN_USERS)}" if view.real_users else users
             attack = f"; {text}" if (text := attack_text(data)) else ""
-            return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{attack}{_privacy_clause(view)}"
+            by = f", started by {data.by}" if data.by else ""
+            return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{by}{attack}{_privacy_clause(view)}"
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
         case UserJoined() as data:
@@ -111,7 +112,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return f"round {data.round}: the model could not be evaluated: {data.reason}"
         case RunFinished() as data:
             reason = f": {data.reason}" if data.reason else ""
-            return f"run {data.status}{reason}{_result_clause(view)}{_best_clause(view)}"
+            by = f" by {data.by}" if data.by else ""
+            return f"run {data.status}{by}{reason}{_result_clause(view)}{_best_clause(view)}"
         case _:
             return None
 

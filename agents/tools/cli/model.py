@@ -23,11 +23,13 @@ from fedbus.agents.tools.analysis.model_export import (
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.run_source import ModelRound, RunOrRecording, opened_run, round_choice
+from fedbus.agents.tools.cli.token_options import for_researchers
 
 app = typer.Typer(no_args_is_help=True, help="Export trained models.")
 
 
 @app.command()
+@for_researchers
 @asynchronous
 async def export(
     run: RunOrRecording,

@@ -48,6 +48,7 @@ from fedbus.agents.tools.cli.console import console, print_warnings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import RECORDING, RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
+from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -55,6 +56,7 @@ from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.wording import one_line
 
 
+@for_researchers
 @asynchronous
 async def report(
     run: RunOrRecording,
@@ -264,6 +266,7 @@ def timing_in_words(view: RunView) -> str:
     )
 
 
+@for_researchers
 def users(
     run: RunOrRecording,
     alone: Annotated[

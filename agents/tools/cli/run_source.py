@@ -12,7 +12,7 @@ import typer
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice, find_run
-from fedbus.agents.tools.cli.bus_commands import connected
+from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.files import bus_of, is_recording_name, load_recording
@@ -82,7 +82,7 @@ async def opened_run(run: str, *, command: str) -> AsyncIterator[RunSource]:
         bus = bus_of(recording)
         yield RunSource(bus, await find_run(bus, recording.run))
         return
-    async with connected(command) as live:
+    async with reached(command) as live:
         yield RunSource(live, await find_run(live, run))
 
 

@@ -18,7 +18,7 @@ from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_ru
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, reached, researchers_address, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import option_of, with_settings
 from fedbus.agents.tools.cli.run_list import examples_per_user
@@ -36,9 +36,11 @@ from fedbus.agents.tools.cli.run_options import (
 from fedbus.agents.tools.cli.run_source import round_choice
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
+from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.bus.client import Bus
+from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.values import MAX_USERS
@@ -48,6 +50,7 @@ _QUORUM = all_settings()["quorum.fraction"]
 round_app = typer.Typer(no_args_is_help=True, help="Start rounds of a run.")
 
 
+@for_researchers
 @with_settings(
     has_sites=True,
     users={
@@ -80,6 +83,8 @@ def run_start(
         if site.stem == str(site) and not (site.is_file() or (site / SITE_FILE).exists()):
             raise typer.BadParameter(f"--site takes the file of an edge site; for invited sites, use --sites {site}")
     request = request_of(options, config_file)
+    if researchers_address() and not request.settings.get("sites"):
+        raise typer.BadParameter("a researcher starts only runs at sites; add --sites")
     if is_raw(request.source("data")) or request.settings.get("sites") or "visitors" in request.settings:
         request = asyncio.run(_checked(run, request))
     asyncio.run(_run_start(run, prepare_in_terminal(request), start_round))
@@ -87,26 +92,27 @@ def run_start(
 
 async def _checked(run: str, request: RunRequest) -> RunRequest:
     """Find a missing broker, a taken name or an unknown site before a preparation of minutes."""
-    async with connected("cli", writes=True) as bus:
+    async with reached("cli", writes=True) as bus:
         await check_free(bus, run)
+        await warn_of_restore(bus)
         return await request.at_invited(bus)
 
 
 async def _run_start(run: str, file: PreparedRun, start_round: bool) -> None:
-    async with connected("cli", writes=True) as bus:
+    async with reached("cli", writes=True) as bus:
         await _begin(bus, run, file, start_round)
 
 
 async def _start_from(
     options: Mapping[str, Any], run: str, from_run: str, choice: RoundChoice, start_round: bool
 ) -> None:
-    async with connected("cli", writes=True) as bus:
+    async with reached("cli", writes=True) as bus:
         new = await successor_of_options(bus, await find_run(bus, from_run), choice, options)
         await _begin(bus, run, new.file, start_round, successor=new)
 
 
 async def _begin(
-    bus: Bus, run: str, file: PreparedRun, start_round: bool, *, successor: Successor | None = None
+    bus: EventBus, run: str, file: PreparedRun, start_round: bool, *, successor: Successor | None = None
 ) -> None:
     config = file.config
     print_notices(await start_notices(file, bus.objects))
@@ -139,10 +145,17 @@ async def _begin(
         console.print(f"round 1 started; follow it with: fedbus watch {run}")
     else:
         console.print(f"start its first round with: fedbus round start {run}")
-    await report_if_not_started(bus, run)
+    await _report_if_stalled(bus, run)
+
+
+async def _report_if_stalled(bus: EventBus, run: str) -> None:
+    """Tell the operator what the run is waiting for. A researcher gets no heartbeats of agents."""
+    if isinstance(bus, Bus):
+        await report_if_not_started(bus, run)
 
 
 @round_app.command("start")
+@for_researchers
 @asynchronous
 async def round_start(
     run: RunArgument,
@@ -168,7 +181,7 @@ async def round_start(
     round.started, which any NATS client with an operator login can do too.
     """
     request = RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction)
-    async with connected("cli", writes=True) as bus:
+    async with reached("cli", writes=True) as bus:
         if from_round is not None:
             if request != RoundStarted(run=run, round=1):
                 raise typer.BadParameter("--from takes no other option")
@@ -178,7 +191,7 @@ async def round_start(
         created = await begin_round(bus, request)
         console.print(f"round {number} of {run} {'started' if created else 'was started before'}")
         if created:
-            await report_if_not_started(bus, run)
+            await _report_if_stalled(bus, run)
         elif (ended := await end_of(bus, run)) is not None:
             errors.print(
                 f"{run} has ended: {ended.status}. Continue with its model: fedbus run start --from {run}",

@@ -25,6 +25,7 @@ from fedbus.agents.runtime.connection import (
 from fedbus.agents.runtime.location import SEEN_BY_SITES
 from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.settings import MetricsSettings, variable
+from fedbus.agents.tools.cli.bus_commands import warn_of_restore
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Store, Threads
@@ -38,6 +39,7 @@ from fedbus.agents.tools.system.pruning import keep_pruning
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, REPLICAS
+from fedbus.bus.client import Bus
 from fedbus.bus.process.logs import configure, without_login
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import GC
@@ -185,6 +187,8 @@ async def _up(
             shown = ports if metrics_port else "free ports, see the logs"
             console.print(f"metrics    /metrics on {metrics_host()}: {shown}", soft_wrap=True)
         _warn_of_other_login(system.connection, system.store)
+        async with Bus.connect(system.connection.settings(), name="up") as bus:
+            await warn_of_restore(bus)
         if not is_loopback(host):
             console.print(UNCLIPPED, soft_wrap=True)
         console.print(

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-import os
 from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
 
 from fedbus.agents.core.schemas.real_users import MAX_SITES
-from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.run_control.accountability import revoke_token, store_token
 from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli import edge_site
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected, reached, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.deletion import withdraw
+from fedbus.agents.tools.cli.site_audit import audit
 from fedbus.agents.tools.cli.site_join import join
 from fedbus.agents.tools.cli.site_schema import schema
+from fedbus.agents.tools.cli.token import Expires, end_after, public_url
+from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import TokenRecord, invited_sites, new_token
 
@@ -27,7 +29,9 @@ app = typer.Typer(help="Train at sites, such as hospitals, which keep their data
 
 @app.command()
 @asynchronous
-async def invite(names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of the sites.")]) -> None:
+async def invite(
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of the sites.")], expires: Expires = ""
+) -> None:
     """Create a token for each site, and print the command with which it joins.
 
     A site that was invited before gets a new token. Its old one is revoked, and its runs go on.
@@ -35,21 +39,24 @@ async def invite(names: Annotated[list[str], typer.Argument(metavar="NAME...", h
     sites = [*dict.fromkeys(edge_site.checked_name(it) for name in names for it in name.split(",") if it)]
     if "all" in sites:
         raise typer.BadParameter("no site can be named all, because --sites all means every site")
-    known = read_connection()
-    url = (os.environ.get("FEDBUS_GATEWAY_URL") or (known and known.gateway_url) or DEFAULT_GATEWAY_URL).rstrip("/")
+    url = public_url()
+    until = end_after(expires)
     async with connected("token", writes=True) as bus:
         records = await bus.tokens.all()
         invited = invited_sites(records, datetime.now(UTC))
         if len({*sites, *(site for site, is_valid in invited.items() if is_valid)}) > MAX_SITES:
             raise WrongUsageError(f"a coordinator has at most {MAX_SITES} sites", hint="fedbus site revoke NAME")
         for site in sites:
-            token, record = new_token("site", site=site)
+            token, record = new_token("site", site=site, expires=until)
             # The new token comes first, so that no round goes on without the site because it has none.
-            await bus.tokens.put(record)
+            await store_token(bus, record)
             await _revoke(bus, site, records)
             typer.echo(f"# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
-            typer.echo(f"fedbus site join {url} --token {token} --data FILE")
+            typer.echo(f"fedbus site join {url} --token {token} --data FILE --ask")
     errors.print("Send each site its line privately. A token cannot be shown again.", soft_wrap=True)
+    errors.print("With --ask, a site approves each study first.", soft_wrap=True)
+    if until:
+        errors.print(f"From {until:%Y-%m-%d %H:%M} UTC on, each site needs a new invitation.", soft_wrap=True)
     if not url.startswith("https:"):
         errors.print("Sites on other machines need your HTTPS address in it (FEDBUS_GATEWAY_URL).", soft_wrap=True)
 
@@ -59,14 +66,16 @@ app.command()(schema)
 
 
 @app.command("list")
+@for_researchers
 @asynchronous
 async def list_sites() -> None:
     """List the invited sites, and show which of them are connected."""
-    async with connected("cli") as bus:
+    async with reached("cli") as bus:
+        await warn_of_restore(bus)
         states = await site_states(bus)
-    table = plain_table(("site", "state", "summary of its data"))
+    table = plain_table(("site", "state", "summary of its data", "studies"))
     for each in states:
-        table.add_row(each.site, each.state, "received" if each.summary else "none")
+        table.add_row(each.site, each.state, each.summary_in_words, each.studies_in_words)
     console.print(table if states else "no sites; invite some with: fedbus site invite NAME...")
 
 
@@ -86,10 +95,11 @@ async def _revoke(bus: Bus, site: str, records: list[TokenRecord]) -> None:
     """Revoke the site's tokens among ``records``. Callers read these once, because each record takes a request."""
     for record in records:
         if record.site == site and record.revoked is None:
-            await bus.tokens.revoke(record.id)
+            await revoke_token(bus, record.id)
 
 
 app.command()(withdraw)
+app.command()(audit)
 
 for _command in (edge_site.prepare, edge_site.up):
     app.command(rich_help_panel="Edge sites, which join replaces")(_command)

@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from fedbus.agents.runtime.run_control.site_lookup import site_states
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.core.schemas.real_users import WITHHELD, SiteState
+from fedbus.agents.runtime.run_control.site_lookup import site_states, with_invited
+from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
+from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.wording import listed, one_line, some_of
 
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
 _SHOWN_CONFLICTS = 50
 
 
+@for_researchers
 @asynchronous
 async def schema(
     label: Annotated[
@@ -34,6 +37,10 @@ async def schema(
             "is then the time.",
         ),
     ] = None,
+    sites: Annotated[
+        list[str] | None,
+        typer.Option("--sites", metavar="NAMES", help="Only these sites, with commas between them. Default: all."),
+    ] = None,
     out: Annotated[Path, typer.Option("--out", "-o", dir_okay=False, help="File to write.")] = Path("schema.json"),
 ) -> None:
     """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
@@ -43,11 +50,16 @@ async def schema(
     from fedbus.data.sites.schema_files import read_schema
 
     check_output(out, r'\{.*"(columns|classes)":')
-    async with connected("cli") as bus:
+    async with reached("cli") as bus:
         states = [each for each in await site_states(bus) if each.state != "revoked"]
-        summaries = {each.site: await bus.objects.get(each.summary) for each in states if each.summary}
+        if sites:
+            sites = (await with_invited(bus, {"sites": sites}))["sites"]
+            states = [each for each in states if each.site in sites]
+        offering = [each for each in states if each.withheld != "declined"]
+        summaries = {each.site: await bus.objects.get(each.summary) for each in offering if each.summary}
+    _print_withheld(states)
     content, conflicts = merged_schema(summaries, label, event)
-    if silent := [each.site for each in states if not each.summary]:
+    if silent := [each.site for each in states if each.site not in summaries]:
         conflicts.insert(0, f"no summary has come from {listed(silent, 20)}, so the schema may not fit there")
     out.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(out, content)
@@ -62,7 +74,8 @@ async def schema(
     if len(conflicts) > _SHOWN_CONFLICTS:
         lines.append(f"and {len(conflicts) - _SHOWN_CONFLICTS:,} more conflicts")
     model = f" --model {'linear' if event else 'additive'}" if dataset.table else ""
-    start = f"fedbus run start --name NAME --sites all --like {out}{model} --start-round"
+    names = ",".join(sites) if sites else "all"
+    start = f"fedbus run start --name NAME --sites {names} --like {out}{model} --start-round"
     if dataset.table and not event:
         lines.append("--model additive predicts; --model linear gives coefficients with intervals and p-values")
     if conflicts:
@@ -70,6 +83,12 @@ async def schema(
     else:
         lines.append(f"next: {start}")
     typer.echo("\n".join(map(one_line, lines)))
+
+
+def _print_withheld(states: list[SiteState]) -> None:
+    for each in states:
+        if each.withheld:
+            typer.echo(f"the newest summary of {each.site} {WITHHELD[each.withheld]}")
 
 
 def _label_in_words(dataset: DatasetManifest) -> str:

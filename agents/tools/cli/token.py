@@ -12,17 +12,20 @@ import typer
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
+from fedbus.agents.runtime.run_control.accountability import revoke_token, store_token
 from fedbus.agents.runtime.run_control.run_lookup import first_event
 from fedbus.agents.tools.analysis.text_tables import plain_table
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, connected, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token
 
 app = typer.Typer(
-    no_args_is_help=True, help="Create, list and revoke tokens for watching, training, administration and helpers."
+    no_args_is_help=True,
+    help="Create, list and revoke tokens for viewers, clients, administrators, helpers and researchers.",
 )
 ROLES: tuple[TokenRole, ...] = tuple(role for role in get_args(TokenRole) if role != "site")
+Expires = Annotated[str, typer.Option("--expires", help="Lifetime, such as 90s, 30m, 12h or 7d. Default: no limit.")]
 _DURATION = re.compile(r"(\d{1,6})([smhd])")
 _SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
@@ -37,6 +40,17 @@ def parse_duration(text: str) -> timedelta:
     if match is None or int(match[1]) == 0:
         raise typer.BadParameter(f"{text!r} is not like 90s, 30m, 12h or 7d")
     return timedelta(seconds=int(match[1]) * _SECONDS[match[2]])
+
+
+def end_after(lifetime: str) -> datetime | None:
+    """Return when a token with this value of ``--expires`` ends, or None if it is empty."""
+    return datetime.now(UTC) + parse_duration(lifetime) if lifetime else None
+
+
+def public_url() -> str:
+    """Return the address of the gateway that goes with a new token."""
+    known = read_connection()
+    return (os.environ.get("FEDBUS_GATEWAY_URL") or (known and known.gateway_url) or DEFAULT_GATEWAY_URL).rstrip("/")
 
 
 def parse_role(text: str) -> TokenRole:
@@ -59,10 +73,14 @@ async def create(
     role: Annotated[
         str,
         typer.Option(
-            "--role", help="Role: watch, train or admin. Each includes the ones before it. Or help, for fedbus helper."
+            "--role",
+            help="Role: watch, train or admin. Each includes the ones before it. Or help, for fedbus helper. "
+            "Or research, for a person who starts runs at sites.",
         ),
     ],
-    name: Annotated[str, typer.Option("--name", help="With the role help: the name of the helper.")] = "",
+    name: Annotated[
+        str, typer.Option("--name", help="With the role help or research: the name of the helper or the person.")
+    ] = "",
     run: Annotated[
         str | None,
         typer.Option(
@@ -84,28 +102,34 @@ async def create(
             "--rate", min=1, help="Maximum upload rate of its clients together, in bytes per second. Default: no limit."
         ),
     ] = None,
-    expires: Annotated[
-        str, typer.Option("--expires", help="Lifetime, such as 90s, 30m, 12h or 7d. Default: no limit.")
-    ] = "",
+    expires: Expires = "",
 ) -> None:
     """Create a token and print it. It cannot be shown again, because only its hash is stored."""
     # Imported here, because strategies need numpy, which loads slowly.
     from fedbus.agents.core.rounds.settings import is_defended
 
-    if (parse_role(role) == "help") != bool(name):
+    if role == "research" and not name:
+        raise typer.BadParameter("--role research needs --name: sites and the audit show who starts a run")
+    if role != "research" and (parse_role(role) == "help") != bool(name):
         raise typer.BadParameter("--role help and --name go together: such a token belongs to one helper")
     if run is not None and role not in ROLES_FOR_ONE_RUN:
         raise typer.BadParameter(f"--run needs --role watch or --role train: the role {role} is not for one run")
     run = None if run is None else valid_token(run)
-    helper = valid_token(name) if name else None
-    until = datetime.now(UTC) + parse_duration(expires) if expires else None
+    helper = valid_token(name) if role == "help" else None
+    researcher = valid_token(name) if role == "research" else None
+    until = end_after(expires)
     limits = TokenLimits(clients=clients, bytes_per_s=rate)
-    token, record = new_token(parse_role(role), helper=helper, run=run, note=note[:100], limits=limits, expires=until)
+    token, record = new_token(
+        parse_role(role), helper=helper, researcher=researcher, run=run, note=note[:100], limits=limits, expires=until
+    )
     async with connected("token", writes=True) as bus:
-        await bus.tokens.put(record)
+        await store_token(bus, record)
         first = None if run is None else await first_event(bus, run)
     typer.echo(token)
     errors.print(f"token {record.id}, role {record.role}{_limits(record)}. It cannot be shown again.", style="dim")
+    if researcher:
+        errors.print(f"{researcher} sets these variables, and then begins with fedbus site list:", soft_wrap=True)
+        errors.print(f"export FEDBUS_GATEWAY_URL={public_url()} FEDBUS_GATEWAY_JOIN_TOKEN=TOKEN", soft_wrap=True)
     started = first.event.data if first else None
     if run is not None:
         has_visitors = isinstance(started, RunStarted) and started.config.visitors
@@ -128,6 +152,7 @@ async def list_tokens(
     now = datetime.now(UTC)
     async with connected("token") as bus:
         records = [record for record in await bus.tokens.all() if ended_too or not record.ended(now)]
+        await warn_of_restore(bus)
     table = plain_table(("id", "role", "state", "created", "limits and note"), padding=(0, 1, 0, 0))
     for column in table.columns[:-1]:
         column.no_wrap, column.overflow = True, "ellipsis"
@@ -146,14 +171,13 @@ async def revoke(
 ) -> None:
     """Revoke a token. Its clients are disconnected within two seconds, and their tasks are reassigned."""
     async with connected("token", writes=True) as bus:
-        record = await bus.tokens.revoke(name)
+        record = await revoke_token(bus, name)
     console.print(f"{record.id} is revoked")
 
 
 def _how_to_use(token: str, record: TokenRecord, shared: str) -> list[str]:
     """Return a link for a token for one run, and if it may train, the lines for a web page."""
-    known = read_connection()
-    gateway = (os.environ.get("FEDBUS_GATEWAY_URL") or (known and known.gateway_url) or DEFAULT_GATEWAY_URL).rstrip("/")
+    gateway = public_url()
     if record.role == "watch":
         return [f"link: {gateway}/#/runs/{record.run}?token={token}"]
     lines = [
@@ -172,6 +196,8 @@ def _limits(record: TokenRecord) -> str:
     limits, text = record.limits, f", helper {record.helper}" if record.helper else ""
     if record.site is not None:
         text += f", site {record.site}"
+    if record.researcher is not None:
+        text += f", researcher {record.researcher}"
     if record.run is not None:
         text += f", only run {record.run}"
     if limits.clients is not None:

@@ -16,8 +16,10 @@ from typing import Literal
 from starlette.responses import FileResponse, PlainTextResponse, Response
 from starlette.types import Receive, Scope, Send
 
+from fedbus.agents.core.client_protocol.site_data import SiteData
+from fedbus.agents.gateway.access import GRANT
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.tools.dashboard.data_jobs import NICENESS
-from fedbus.bus.client import Bus
 from fedbus.bus.process.files import temporary_folder
 
 FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
@@ -34,8 +36,9 @@ MAX_DOWNLOADS = 4
 class Downloads:
     """The endpoints. One process runs at a time."""
 
-    def __init__(self, bus: Bus) -> None:
-        self._bus = bus
+    def __init__(self, driver: CoreDriver) -> None:
+        self._driver = driver
+        self._bus = driver.bus
         self._turn = asyncio.Lock()
         self._places = asyncio.Semaphore(MAX_DOWNLOADS)
 
@@ -51,7 +54,14 @@ class Downloads:
                         response = await self._written(folder / name, **scope["path_params"])
                 except TimeoutError:
                     response = _unavailable(f"the file was not ready within {WRITING_S:g} s")
+                if isinstance(response, FileResponse):
+                    await self._record(name, scope)
                 await response(scope, receive, send)
+
+    async def _record(self, name: FileName, scope: Scope) -> None:
+        if started := await self._driver.documents.start_of(scope["path_params"]["run"]):
+            results = [SiteData(site, started.run, f"results ({name})") for site in started.config.sites]
+            await self._driver.access_log.read(scope[GRANT], results)
 
     async def _written(self, file: Path, run: str, round: int | None = None) -> Response:
         settings = self._bus.connection.settings

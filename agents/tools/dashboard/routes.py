@@ -18,6 +18,7 @@ from fedbus.agents.tools.dashboard.data_control import DataControl
 from fedbus.agents.tools.dashboard.data_folder import DataUnknownError
 from fedbus.agents.tools.dashboard.downloads import Downloads, FileName
 from fedbus.agents.tools.dashboard.privacy_audits import PrivacyAudits
+from fedbus.agents.tools.dashboard.research import Research
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.agents.tools.dashboard.run_photos import RunPhotos
 
@@ -26,11 +27,18 @@ from fedbus.agents.tools.dashboard.run_photos import RunPhotos
 async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncIterator[list[BaseRoute]]:
     """Yield the dashboard's routes and the gateway's own. Uploaded data are prepared until the block ends."""
     data = DataControl(driver.settings, may_manage_runs=driver.settings.may_manage_runs(driver.bus.connection.settings))
-    runs, downloads, guard = RunControl(driver, data.folder), Downloads(driver.bus), driver.access.guard
+    runs, downloads, guard = RunControl(driver, data.folder), Downloads(driver), driver.access.guard
+    research = Research(driver, runs)
 
     def route(method: str, path: str, handler: Handler, role: Required = "admin", *, one_run: bool = False) -> Route:
         endpoint = reporting_errors(handler, not_found=(RunUnknownError, DataUnknownError), spell=as_labels)
         return Route(path, guard(role, request_response(endpoint), one_run=one_run), methods=[method])
+
+    def of_researcher(method: str, path: str, handler: Handler) -> Route:
+        endpoint = reporting_errors(research.for_owner(handler), not_found=(RunUnknownError,))
+        return Route(
+            f"/research/{path}", guard("research", aborted_with_token(request_response(endpoint))), methods=[method]
+        )
 
     def download(role: Required, name: FileName, folder: str = "/runs/{run}") -> Route:
         # A token for one run is public, so it may not start processes.
@@ -44,6 +52,11 @@ async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncItera
             route("POST", "/runs/{run}/rounds", runs.start_round),
             route("POST", "/runs/{run}/cancel", runs.cancel),
             route("POST", "/invitations", runs.invite),
+            of_researcher("GET", "sites", research.sites),
+            of_researcher("GET", "runs", research.runs),
+            of_researcher("POST", "runs", research.start),
+            of_researcher("POST", "runs/{run}/rounds", runs.start_round),
+            of_researcher("POST", "runs/{run}/cancel", runs.cancel),
             route("GET", "/data", data.listing),
             route("POST", "/data", data.begin),
             route("GET", "/data/{id}", data.state),

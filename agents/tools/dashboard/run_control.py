@@ -24,9 +24,11 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.core.views.metric import metric_of
+from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.request_body import Body, InvalidRequestError, read_body
 from fedbus.agents.runtime.machine import is_loopback, network_addresses
+from fedbus.agents.runtime.run_control.accountability import store_token
 from fedbus.agents.runtime.run_control.from_run import check_held_back, check_on_server
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFileError
@@ -104,7 +106,7 @@ class Invitation(Body):
 
 
 class RunControl:
-    """The HTTP endpoints that manage runs. All of them require the role ``admin``."""
+    """The HTTP endpoints that manage runs. They need the role ``admin``, or ``Research.for_owner``."""
 
     def __init__(self, driver: CoreDriver, data: DataFolder) -> None:
         self._driver = driver
@@ -150,7 +152,7 @@ class RunControl:
         if (run := result.run) is None:
             field, problem = next(iter(result.problems.items()))
             raise InvalidRequestError(f"{field}: {problem}" if field else problem, hint="correct it in the form")
-        work = self._as_operator(lambda bus: begin_run(bus, name, run.config, run.sources, first_round=True))
+        work = self.as_operator(lambda bus: begin_run(bus, name, run.config, run.sources, first_round=True))
         # This reads and hashes data and model. A separate event loop in a thread keeps the gateway responsive.
         await asyncio.to_thread(asyncio.run, work)
         return JSONResponse({"run": name}, 201)
@@ -158,7 +160,7 @@ class RunControl:
     async def start_round(self, request: Request) -> Response:
         """Request a round. It begins when the previous round has ended."""
         run, new = request.path_params["run"], await read_body(request, NewRound)
-        created = await self._as_operator(lambda bus: begin_round(bus, RoundStarted(run=run, **new.model_dump())))
+        created = await self.as_operator(lambda bus: begin_round(bus, RoundStarted(run=run, **new.model_dump())))
         if not created:
             return JSONResponse({"said": f"Round {new.round} was requested before."})
         return JSONResponse({"said": f"Round {new.round} is requested."}, 201)
@@ -166,7 +168,8 @@ class RunControl:
     async def cancel(self, request: Request) -> Response:
         """Cancel a run."""
         run, cancellation = request.path_params["run"], await read_body(request, Cancellation)
-        ended = await self._as_operator(lambda bus: cancel_run(bus, run, cancellation.reason))
+        person = request.scope[GRANT].person
+        ended = await self.as_operator(lambda bus: cancel_run(bus, run, cancellation.reason, by=person))
         return JSONResponse({"said": f"{run} is {ended.status}."})
 
     async def invite(self, request: Request) -> Response:
@@ -177,7 +180,7 @@ class RunControl:
         token, record = new_token(
             "train", note="invited in the dashboard", limits=TokenLimits(clients=INVITED_CLIENTS), expires=until
         )
-        await self._as_operator(lambda bus: bus.tokens.put(record))
+        await self.as_operator(lambda bus: store_token(bus, record, request.scope[GRANT].person))
         return JSONResponse(
             {"url": f"{address}#/train?token={token}", "hours": INVITED_H, "clients": INVITED_CLIENTS}, 201
         )
@@ -225,7 +228,8 @@ class RunControl:
         except (RunFileError, ProtectionConflictError, NoiseTooStrongError) as error:
             return FormResult(None, {"": f"{error.message} ({error.hint})"})
 
-    async def _as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
+    async def as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
+        """Do some work with the operator's login. Raise MayNotManageError if the gateway lacks it."""
         settings = self._driver.bus.connection.settings
         if not self._driver.settings.may_manage_runs(settings):
             raise MayNotManageError

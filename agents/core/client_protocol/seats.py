@@ -1,0 +1,62 @@
+"""Know which process uses the token of each site. It has the token's *seat* while it is connected to any gateway.
+
+A process names itself with a random ID. Sites of revision 1 have none, so theirs is empty.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.connections import ClientRegistry
+from fedbus.agents.core.schemas.events import SITES_EVERY_S, TakenSeat
+
+KEPT_S = 3 * SITES_EVERY_S
+"""Seconds for which a request or the report of a gateway keeps a seat. That bridges a quick reconnection."""
+
+
+class Holder(NamedTuple):
+    """The process in a seat, and the time of its last sign of life."""
+
+    process: str
+    heard_at: float
+
+
+class Seats:
+    """The seats by the ID of their token. So a new invitation never waits for the process of the old one."""
+
+    def __init__(self, clients: ClientRegistry) -> None:
+        self._clients = clients
+        self._kept: dict[str, tuple[Holder, float]] = {}
+
+    def holder(self, grant: Grant, now: float) -> Holder | None:
+        """Return the process that uses a site's token, or None if the seat is free."""
+        connection = self._clients.get(grant.site or "")
+        if connection is not None and connection.grant is grant:
+            return Holder(connection.process, connection.last_frame_at)
+        holder, until = self._kept.get(grant.token, (None, now))
+        return holder if now < until else None
+
+    def keep(self, token: str, holder: Holder, now: float) -> None:
+        """Keep a seat for a process that may have no WebSocket at this gateway."""
+        self._kept[token] = (holder, now + KEPT_S)
+
+    def check_socket(self, grant: Grant, process: str, now: float) -> None:
+        """Raise AccessRefusedError, after which a site tries again, unless the seat is free or surely its own."""
+        holder = self.holder(grant, now)
+        if holder is not None and not (process and process == holder.process):
+            raise AccessRefusedError("away", f"another process is connected as {grant.site}")
+
+    def report(self, now: float) -> tuple[TakenSeat, ...]:
+        """Return the seats of this gateway's connections, for the other gateways."""
+        return tuple(
+            TakenSeat(token=each.grant.token, process=each.process, silent_s=now - each.last_frame_at)
+            for _, each in self._clients
+            if each.grant and each.site
+        )
+
+    def hear(self, seats: Iterable[TakenSeat], now: float) -> None:
+        """Take the report of a gateway."""
+        for seat in seats:
+            self.keep(seat.token, Holder(seat.process, now - seat.silent_s), now)

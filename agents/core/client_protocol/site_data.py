@@ -1,0 +1,49 @@
+"""Tell which events and objects contain data of a single site."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted, UserEvaluated, UserJoined
+from fedbus.bus.schemas.payload import Payload, references
+
+
+class SiteData(NamedTuple):
+    """Something that a site has sent. ``kind`` says what, in words."""
+
+    site: str
+    run: str | None
+    kind: str
+
+
+class SiteDataIndex:
+    """The data of sites in the events that ``fold`` was given."""
+
+    def __init__(self) -> None:
+        self.sites_of: dict[str, tuple[str, ...]] = {}
+        """The sites of each run that has any."""
+        self._objects = defaultdict[str, set[SiteData]](set)
+
+    def fold(self, data: Payload) -> None:
+        """Take an event. That may be repeated, but a run's start has to come first."""
+        if isinstance(data, RunStarted) and data.config.sites:
+            self.sites_of[data.run] = data.config.sites
+        elif isinstance(data, UpdateSubmitted | UserEvaluated) and self.in_event(data):
+            kind = "updates" if isinstance(data, UpdateSubmitted) else "scores"
+            for reference in references(data):
+                # Small updates share an object, whose name is not the digest of the update.
+                for digest in (reference.ref.sha256, reference.ref.name.removeprefix("sha256-")):
+                    self._objects[digest].add(SiteData(data.user, data.run, kind))
+
+    def in_event(self, data: Payload) -> list[SiteData]:
+        """Return what an event itself tells about a site. That of an update has only counts and a norm."""
+        if not isinstance(data, UserJoined | UpdateSubmitted | UserEvaluated):
+            return []
+        if data.user not in self.sites_of.get(data.run, ()):
+            return []
+        return [SiteData(data.user, data.run, "scores" if isinstance(data, UserEvaluated) else "counts")]
+
+    def in_object(self, sha256: str) -> list[SiteData]:
+        """Return what an object contains."""
+        return list(self._objects.get(sha256, ()))

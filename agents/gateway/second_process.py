@@ -1,0 +1,66 @@
+"""Refuse the requests of a second process with a site's token, while the first one is alive.
+
+An open connection does not prove that, because a machine can lose its power. So the newcomer's request waits until the
+first process gives a sign of life, or until its silence has freed the seat.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, Response
+
+from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.core.client_protocol.seats import Holder
+from fedbus.agents.gateway.access import GRANT, address_of, process_of
+from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.request_body import Handler
+from fedbus.bus.process.logs import escaped
+
+IN_FLIGHT_S = 2.0
+"""Seconds for which the last frames of a killed process may still arrive."""
+WAIT_S = 30.0
+"""Seconds after which an undecided request has to be repeated. A site waits 45 seconds for an answer."""
+POLL_S = 0.1
+log = logging.getLogger(__name__)
+
+
+def for_first_process(driver: CoreDriver, handler: Handler) -> Handler:
+    """Wrap a handler of sites, so that it serves only the process that has the token's seat."""
+
+    async def handled(request: Request) -> Response:
+        grant: Grant = request.scope[GRANT]
+        arrival = time.monotonic()
+        while (holder := driver.seats.holder(grant, time.monotonic())) and not _is_of(holder, request):
+            if holder.heard_at > arrival + IN_FLIGHT_S:
+                return await _refuse(driver, request)
+            if time.monotonic() > arrival + WAIT_S:
+                return PlainTextResponse("another process may still be connected with this token\n", 503)
+            await asyncio.sleep(POLL_S)
+        # The token may have ended during the wait, which also frees its seat.
+        if grant.end_reason:
+            return PlainTextResponse(f"{grant.end_reason} [token]\n", 401)
+        if grant.site and (process := process_of(request.scope)):
+            now = time.monotonic()
+            driver.seats.keep(grant.token, Holder(process, now), now)
+        return await handler(request)
+
+    return handled
+
+
+def _is_of(holder: Holder, request: Request) -> bool:
+    if process := process_of(request.scope):
+        return process == holder.process
+    # A site of revision 1 has no ID. But only a new process asks for its runs without knowing any list.
+    is_new = request.method == "GET" and "known" not in request.query_params
+    return not holder.process and not is_new
+
+
+async def _refuse(driver: CoreDriver, request: Request) -> Response:
+    grant, address = request.scope[GRANT], address_of(request.scope)
+    log.warning("refused a second process with the token of %s, at %s", grant.site, escaped(address))
+    await driver.access_log.refused(grant, grant.site, address)
+    return PlainTextResponse(f"another process is connected as {grant.site} [site_taken]\n", 403)

@@ -1,0 +1,270 @@
+"""Give a researcher's commands an event bus that needs only the gateway's address and a token.
+
+It has the researcher's own runs. So the same code prepares, follows and exports a run here and on the server's machine.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import re
+from collections import defaultdict
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
+from dataclasses import replace
+from http import HTTPStatus
+from typing import Any, TypeVar
+
+import httpx
+from pydantic import BaseModel, ValidationError
+
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted
+from fedbus.agents.core.schemas.real_users import SiteState
+from fedbus.agents.core.schemas.research import InvitedSites, OwnRuns, Study
+from fedbus.agents.core.schemas.task_spec import ManifestFiles
+from fedbus.agents.runtime.address import Address, GatewayUnreachableError
+from fedbus.agents.runtime.gateway_connection import GatewayConnection, RequestRefusedError, Retries, http_client
+from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
+from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, CaughtUp, Published
+from fedbus.bus.memory.bus import pattern_of
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.schemas.envelope import Event, Stored
+from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.subjects import event_subject
+from fedbus.bus.schemas.values import Ref
+
+M = TypeVar("M", bound=BaseModel)
+UPLOAD_S = 600.0
+"""Seconds that the gateway may take to store a large model."""
+BLOCK_BYTES = 1 << 20
+"""Bytes that are sent at a time. The time limit applies to each block."""
+_REFUSAL = re.compile(r"the gateway answers with status \d+: (.*?)( \[\w+\])?", re.DOTALL)
+
+
+class NotForResearchersError(FedbusError):
+    """A [researcher's token](security.md#researchers) does not allow this, or the gateway refuses the request."""
+
+    code = "research_refused"
+
+
+class _Requests(GatewayConnection):
+    """The HTTP requests of a researcher."""
+
+    async def document(self, path: str, kind: type[M]) -> M:
+        try:
+            return kind.model_validate_json(await self.get(path, {}))
+        except ValidationError:
+            hint = "check the address, and install the coordinator's version of fedbus"
+            raise GatewayUnreachableError("the gateway's answer cannot be read", hint=hint) from None
+
+    async def download(self, sha256: str) -> tuple[bytes, str]:
+        async with self._request("GET", f"/objects/{sha256}", {}) as response:
+            return await response.aread(), response.headers.get("content-type", DEFAULT_TYPE)
+
+    async def send(self, path: str, media_type: str, *parts: bytes) -> bool:
+        """Send the parts as one body. Return whether that has created something."""
+        headers = {"Content-Type": media_type, "Content-Length": str(sum(map(len, parts)))}
+        async with self._request("POST", path, {}, content=_blocks(parts), headers=headers, timeout=UPLOAD_S) as answer:
+            return answer.status_code == HTTPStatus.CREATED
+
+    async def order(self, path: str, fields: Mapping[str, Any]) -> bool:
+        return await self.send(path, JSON_TYPE, json.dumps(fields).encode())
+
+
+async def _blocks(parts: Iterable[bytes]) -> AsyncIterator[bytes]:
+    for part in parts:
+        for start in range(0, len(part), BLOCK_BYTES):
+            yield part[start : start + BLOCK_BYTES]
+
+
+class GatewayObjects(MemoryObjects):
+    """Downloads objects when they are read. New ones stay in memory, until a run starts with them."""
+
+    def __init__(self, requests: _Requests) -> None:
+        super().__init__()
+        self._requests = requests
+
+    async def get(self, ref: Ref | str) -> bytes:
+        """Return the bytes of an object."""
+        sha256 = ref if isinstance(ref, str) else ref.sha256
+        if not await self._fetch(sha256):
+            raise ObjectMissingError(f"the gateway has no object {sha256} for you", hint="researchers get no updates")
+        return await super().get(ref)
+
+    async def get_all(self, refs: Sequence[Ref]) -> list[bytes | FedbusError]:
+        """Return the bytes of each object, or the reason why there are none."""
+        for ref in refs:
+            await self._fetch(ref.sha256)
+        return await super().get_all(refs)
+
+    async def expect(self, ref: Ref) -> None:
+        """Check that an object exists."""
+        await self.get(ref)
+
+    async def info(self, name: str) -> Ref | None:
+        """Return the reference of an object, or None if the researcher has no such object."""
+        await self._fetch(name.removeprefix("sha256-"))
+        return await super().info(name)
+
+    @contextlib.asynccontextmanager
+    async def local(self, ref: Ref) -> AsyncIterator[bytes | memoryview]:
+        """Yield the bytes of an object."""
+        yield await self.get(ref)
+
+    async def _fetch(self, sha256: str) -> bool:
+        if sha256 not in self.contents:
+            async with _unless_missing():
+                content, media_type = await self._requests.download(sha256)
+                if hashlib.sha256(content).hexdigest() != sha256:
+                    raise ObjectCorruptError(f"the object {sha256} has arrived damaged", hint="try again")
+                self.add(content, media_type)
+        return sha256 in self.contents
+
+
+@contextlib.asynccontextmanager
+async def _unless_missing() -> AsyncIterator[None]:
+    try:
+        yield
+    except RequestRefusedError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+
+
+class GatewayBus:
+    """A researcher's runs. ``fedbus.bus.interface.EventBus`` describes the methods."""
+
+    unreadable: tuple[int, ...] = ()
+
+    def __init__(self, http: httpx.AsyncClient) -> None:
+        self._requests = _Requests(http)
+        self._events = defaultdict[str, dict[int, Stored]](dict)
+        """The events that were read, by run and sequence."""
+        self.objects = GatewayObjects(self._requests)
+
+    @staticmethod
+    @contextlib.asynccontextmanager
+    async def connect(address: Address) -> AsyncIterator[GatewayBus]:
+        """Use the gateway within the block. Its refusals leave the block as ``NotForResearchersError``."""
+        try:
+            async with http_client(address) as http:
+                yield GatewayBus(http)
+        except RequestRefusedError as error:
+            hint = "ask the coordinator: fedbus token create --role research --name NAME" * error.concerns_token
+            reason = _REFUSAL.fullmatch(error.message)
+            raise NotForResearchersError(reason[1] if reason else error.message, hint=hint) from None
+
+    async def site_states(self) -> list[SiteState]:
+        """Return what ``site_lookup.site_states`` returns on the server."""
+        return list((await self._requests.document("/research/sites", InvitedSites)).sites)
+
+    async def publish(self, data: Payload, *, cause: Event | None = None) -> Published:
+        """Ask the gateway to start a run or a round, or to cancel a run. It writes the event itself."""
+        match data:
+            case RunStarted():
+                created = await self._start(data)
+            case RoundStarted():
+                fields = data.model_dump(exclude={"run", "base_model"})
+                created = await self._requests.order(f"/research/runs/{data.run}/rounds", fields)
+            case RunFinished(status="cancelled"):
+                created = await self._requests.order(f"/research/runs/{data.run}/cancel", {"reason": data.reason})
+            case _:
+                raise NotForResearchersError(f"a researcher cannot publish {data.TYPE}")
+        if (stored := await self.find(event_subject(data))) is None:
+            raise GatewayUnreachableError("the request has not reached the gateway", hint="try again")
+        return Published(stored.sequence, stored.event, created)
+
+    async def _start(self, started: RunStarted) -> bool:
+        manifest = ManifestFiles.model_validate_json(await self.objects.get(started.artifacts))
+        study = Study(
+            run=started.run,
+            config=started.config,
+            dataset=started.dataset,
+            artifacts=started.artifacts,
+            base_model=started.base_model,
+            files=tuple(reference.ref for reference in references(manifest)),
+        )
+        first_line = f"{study.model_dump_json()}\n".encode()
+        contents = [await self.objects.get(ref) for ref in study.objects]
+        return await self._requests.send("/research/runs", DEFAULT_TYPE, first_line, *contents)
+
+    async def publish_many(self, payloads: Iterable[Payload], *, cause: Event | None = None) -> list[Published]:
+        """Publish events one by one."""
+        return [await self.publish(data) for data in payloads]
+
+    async def publish_all(
+        self, events: Sequence[tuple[Payload, Event | None]]
+    ) -> list[Published | ConflictingEventError]:
+        """Publish events one by one."""
+        return [await self.publish(data) for data, _ in events]
+
+    async def unreadable_subjects(self, filter: str) -> list[str]:
+        """Return an empty list, because only the operator learns of lost events."""
+        return []
+
+    async def find(self, subject: str) -> Stored | None:
+        """Return the event on ``subject``, or None."""
+        return next(iter(await self._stored([subject])), None)
+
+    async def newest(self, filter: str) -> Stored | None:
+        """Return the newest event that matches ``filter``, or None."""
+        return next(reversed(await self._stored([filter])), None)
+
+    async def last_sequence(self) -> int:
+        """Return the sequence of the researcher's newest event, or 0."""
+        newest = await self.newest("ev.*.>")
+        return newest.sequence if newest else 0
+
+    def follow(
+        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
+    ) -> contextlib.aclosing[AsyncGenerator[Stored | CaughtUp, None]]:
+        """Iterate over the events that match ``filter``. With ``live``, it has to name one run."""
+        filters = [filter] if isinstance(filter, str) else list(filter)
+        return contextlib.aclosing(self._followed(filters, after, live))
+
+    async def _followed(self, filters: list[str], after: int, live: bool) -> AsyncGenerator[Stored | CaughtUp, None]:
+        for stored in await self._stored(filters):
+            if stored.sequence > after:
+                after = stored.sequence
+                yield stored
+        yield CaughtUp(after)
+        if not live:
+            return
+        (run,) = _runs_in(filters)
+        pattern = pattern_of(filters)
+        retries = Retries()
+        while True:
+            try:
+                async with contextlib.aclosing(self._requests.events(run, since=after)) as feed:
+                    async for item in feed:
+                        if item and pattern.fullmatch(event_subject(item.stored.event.data)):
+                            after = item.stored.sequence
+                            yield _dated(item.stored)
+            except GatewayUnreachableError as error:
+                await retries.pause(f"cannot reach the coordinator: {error.message}")
+
+    async def _stored(self, filters: list[str]) -> list[Stored]:
+        runs = _runs_in(filters)
+        if "*" in runs:
+            runs = set((await self._requests.document("/research/runs", OwnRuns)).runs)
+        for run in runs:
+            await self._catch_up(run)
+        pattern = pattern_of(filters)
+        events = sorted((it for run in runs for it in self._events[run].values()), key=lambda it: it.sequence)
+        return [it for it in events if pattern.fullmatch(event_subject(it.event.data))]
+
+    async def _catch_up(self, run: str) -> None:
+        known = self._events[run]
+        feed = self._requests.events(run, since=max(known, default=0))
+        async with _unless_missing(), contextlib.aclosing(feed):
+            while (item := await anext(feed)) is not None:
+                known[item.stored.sequence] = _dated(item.stored)
+
+
+def _runs_in(filters: list[str]) -> set[str]:
+    """Return the runs that filters of events name. ``*`` stands for all."""
+    return {each.split(".")[1].replace(">", "*") for each in filters}
+
+
+def _dated(stored: Stored) -> Stored:
+    """Give an event the time of its publisher, because the feed lacks that of the broker."""
+    return replace(stored, time=stored.event.time or stored.time)

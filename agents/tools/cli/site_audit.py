@@ -1,0 +1,95 @@
+"""``fedbus site audit``: print who did what with the data of sites, at the coordinator or at a site."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from datetime import UTC
+from itertools import groupby
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.run_control.accountability import audit_entries
+from fedbus.agents.tools.cli.bus_commands import connected, warn_of_restore
+from fedbus.bus.process.logs import escaped
+from fedbus.bus.schemas.audit import Action, AuditEntry
+
+_SENTENCES: dict[Action, str] = {
+    "invited": "{by} invited {detail} (token {token})",
+    "revoked": "{by} revoked the token {token} of {detail}",
+    "started": "{by} started the run {run} at {sites}",
+    "cancelled": "{by} cancelled the run {run}",
+    "withdrew": "{by} withdrew the site {sites}",
+    "deleted": "{by} deleted the run {run}",
+    "read": "{reader} read the {detail} of {sites}{in_run}",
+    "refused": "the gateway refused {detail} with the token {token} of {sites}",
+}
+
+
+def audit(
+    site: Annotated[str, typer.Argument(metavar="[SITE]", help="At the coordinator: only this site.")] = "",
+    out: Annotated[
+        Path | None,
+        typer.Option("--out", "-o", file_okay=False, help="At a site: its folder. Default: the current one."),
+    ] = None,
+) -> None:
+    """Print who did what with the data of sites, in order of time.
+
+    The coordinator gets invitations, revocations, starts, cancellations, withdrawals, deletions and reads. A site gets
+    what it was asked and what it sent, and needs no server for that.
+    """
+    # Imported here, because they load the whole client.
+    from fedbus.agents.tools.sites.audit import audit_lines
+    from fedbus.agents.tools.sites.connection import SENT_LOG
+
+    if site and out:
+        raise typer.BadParameter("SITE is for the coordinator, and --out for a site; give only one")
+    folder = out or Path()
+    lines: Iterable[str]
+    if not site and (folder / SENT_LOG).is_file():
+        lines = audit_lines(folder)
+    elif out:
+        raise typer.BadParameter(f"{out} has no {SENT_LOG}; name the folder of fedbus site join")
+    else:
+        lines = list(trail_lines(asyncio.run(_entries(site)))) or ["nothing has happened yet"]
+    for line in lines:
+        typer.echo(escaped(line))
+
+
+async def _entries(site: str) -> list[AuditEntry]:
+    async with connected("cli", writes=True) as bus:
+        entries = [entry for entry in await audit_entries(bus) if not site or site in entry.sites]
+        await warn_of_restore(bus)
+    if site and not entries:
+        raise WrongUsageError(f"there has never been a site {site!r}", hint="fedbus site list")
+    return entries
+
+
+def trail_lines(entries: Iterable[AuditEntry]) -> Iterator[str]:
+    """Yield a line for each entry. Equal reads of several sites share one, if they follow each other in a minute."""
+    for _, group in groupby(entries, _line_key):
+        first, *others = group
+        sites = sorted({site for entry in (first, *others) for site in entry.sites})
+        yield f"{first.time.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC  {_sentence(first, sites)}"
+
+
+def _line_key(entry: AuditEntry) -> object:
+    if entry.action != "read":
+        return entry.id
+    return entry.token, entry.run, entry.detail, entry.time.replace(second=0, microsecond=0)
+
+
+def _sentence(entry: AuditEntry, sites: list[str]) -> str:
+    names_token = entry.token is None or entry.token in entry.by
+    return _SENTENCES[entry.action].format(
+        by=entry.by or "somebody",
+        reader=entry.by if names_token else f"{entry.by} (token {entry.token})",
+        detail=entry.detail,
+        token=entry.token,
+        run=entry.run,
+        in_run=f" in the run {entry.run}" if entry.run else "",
+        sites=", ".join(sites),
+    )

@@ -1,0 +1,92 @@
+"""Add the options that name a token to commands: ``--token-file``, and ``--gateway`` and ``--token`` of researchers.
+
+The functions of the commands do not get these as arguments. This module loads fast, because every command needs it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Annotated, Any, TypeVar
+
+import typer
+from typer.main import get_command
+
+C = TypeVar("C", bound=Callable[..., Any])
+MAX_TOKEN_BYTES = 256
+"""Longest token that the gateway reads."""
+_HEADING = "Researchers"
+given_login: ContextVar[tuple[str, str]] = ContextVar("given_login", default=("", ""))
+"""The gateway and the token that a researcher has given to the running command as options."""
+
+
+def for_researchers(command: C) -> C:
+    """Give a command ``--gateway`` and ``--token``. It has to connect with ``bus_commands.reached``."""
+    vars(command)["is_for_researchers"] = True
+    return command
+
+
+def _declaration(
+    researchers_gateway: Annotated[
+        str,
+        typer.Option(
+            "--gateway", help="Address of the coordinator. Default: FEDBUS_GATEWAY_URL.", rich_help_panel=_HEADING
+        ),
+    ] = "",
+    researchers_token: Annotated[
+        str,
+        typer.Option(
+            "--token", help="Token of a researcher. Default: FEDBUS_GATEWAY_JOIN_TOKEN.", rich_help_panel=_HEADING
+        ),
+    ] = "",
+    token_file: Annotated[
+        str, typer.Option("--token-file", metavar="FILE", help="Read the token from this file.")
+    ] = "",
+) -> None:
+    """Declare the options in the only way that all versions of typer have."""
+
+
+def added_options(command: Any) -> list[Any]:
+    """Return the options that a command gets in addition to its own."""
+    own_token = _token_option(command)
+    if not (own_token or getattr(command.callback, "is_for_researchers", False)):
+        return []
+    app = typer.Typer(add_completion=False)
+    app.command()(_declaration)
+    options: list[Any] = get_command(app).params
+    _, token, token_file = options
+    token_file.rich_help_panel = (own_token or token).rich_help_panel
+    return [token_file] if own_token else options
+
+
+@contextlib.contextmanager
+def applied_options(context: Any) -> Iterator[None]:
+    """Take the added options out of a command's arguments, and apply them within the block."""
+    values = context.params
+    if file := values.pop("token_file", ""):
+        name = _token_option(context.command).name
+        if context.get_parameter_source(name).name == "COMMANDLINE":
+            raise typer.BadParameter("give either --token or --token-file", context)
+        values[name] = _read_token(Path(file), context)
+    before = given_login.set((values.pop("researchers_gateway", ""), values.pop("researchers_token", "")))
+    try:
+        yield
+    finally:
+        given_login.reset(before)
+
+
+def _token_option(command: Any) -> Any:
+    return next((option for option in command.params if "--token" in option.opts), None)
+
+
+def _read_token(path: Path, context: Any) -> str:
+    with path.open("rb") as file:
+        content = file.read(MAX_TOKEN_BYTES + 1)
+    # Editors on Windows begin a file with a byte order mark.
+    token = content.decode("utf-8-sig", errors="replace").strip()
+    is_one_word = token.isascii() and token.isprintable() and len(token.split()) == 1
+    if len(content) > MAX_TOKEN_BYTES or not is_one_word:
+        raise typer.BadParameter(f"{path} has to contain a token, and nothing else", context)
+    return token
