@@ -55,7 +55,7 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.fits import FitProgress
-from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
+from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, WAITING
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.spelling import as_options
@@ -262,7 +262,7 @@ class RunState:
             if data.user not in self.labelled:
                 self.labelled[data.user] = with_task_labels(self.started, data)
         elif isinstance(data, UserJoined) and data.user in self._real:
-            self._real[data.user] = data.reason
+            self._real[data.user] = "" if data.problem in WAITING else data.reason
         elif isinstance(data, HelperJoined):
             self.budget.join(data)
         elif isinstance(data, RunFinished):

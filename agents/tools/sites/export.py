@@ -42,6 +42,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     started, manifest, folder = run.started, run.manifest, run.folder.parent
     own = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
     findings = run.own_findings.read_text("utf-8").splitlines() if run.own_findings.exists() else []
+    findings += [run.own_values.read_text("utf-8")] if run.own_values.exists() else []
     doubts = [f"At this site, {line}." for line in findings]
     roles = whole_model_roles(manifest) if isinstance(manifest, ArtifactManifest) else ()
     shared = (started.artifacts, started.dataset, *(manifest.files[role].ref for role in roles))
