@@ -202,6 +202,8 @@ async def test_a_token_opens_only_its_own_site_and_can_be_replaced_during_a_run(
             **dict.fromkeys(("/runs", "/sites", "/clients", "/metrics", "/helpers/own/runs"), 403),
         }
         assert {path: (await bern.get(path)).status_code for path in statuses} == statuses
+        # The gateway takes no message from a second process.
+        await federation.sites["bern"].stop()
         own = {"run": "heart", "user": "bern", "round": 1, "model": answer.model}
         sums = {"parts": [{"examples": 1, "means": {}, "cells": [[10**9, 0, 1]]}]}
         for path, body, reason in (
@@ -214,6 +216,7 @@ async def test_a_token_opens_only_its_own_site_and_can_be_replaced_during_a_run(
         ):
             assert reason in (await bern.post(f"/site/{path}", json=body)).text
 
+    await federation.join("bern", *CODE)
     await shell.run("site", "revoke", "bern")
     assert await federation.sites["bern"].ended() == 1
     assert "the token is revoked" in federation.sites["bern"].said
@@ -225,11 +228,6 @@ async def test_a_token_opens_only_its_own_site_and_can_be_replaced_during_a_run(
     assert [it.updates for it in only(ModelPublished, seen)] == [2, 2]
     assert {getattr(it, "user", "bern") for it in seen} == {"bern"}
     assert "shop" not in (shell.folder / "lyon" / "sent.jsonl").read_text()
-
-    first = federation.sites["lyon"]
-    await federation.join("lyon", *CODE, "-o", "twin")
-    assert await first.ended() == 2
-    assert "another process has joined as lyon" in first.said
 
 
 @pytest.mark.large

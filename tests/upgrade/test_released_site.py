@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import signal
 
 import pytest
 
@@ -78,6 +79,21 @@ async def test_a_released_site_trains_beside_one_of_today_and_its_folder_continu
     assert [each.updates for each in only(ModelPublished, events)] == [2, 2, 2]
     assert [each.round for each in only(UserEvaluated, events) if each.user == "bern" and each.score] == [0, 1, 2, 3]
     await bern.says("upgraded: the model of round 3 is in")
+
+
+async def test_a_released_site_keeps_its_place_and_returns_after_a_kill(shell: Shell, old: Version) -> None:
+    up = await shell.start("up", "--port", "0", "--nats-port", "0", FEDBUS_GATEWAY_HEARTBEAT_S="1")
+    federation = await Federation.around(shell, up, "bern")
+    first = await join(federation, old, "bern", *CODE)
+    words = ("--token", federation.tokens["bern"], "--data", "bern.csv", "-o", "twin")
+    twin = await start(shell, old, "site", "join", federation.url, *words)
+    assert await twin.ended(within_s=60) == 1
+    assert "another process is connected as bern" in twin.said
+    assert not federation.sent("twin")
+    first.process.send_signal(signal.SIGKILL)
+    await join(federation, old, "bern", *CODE)
+    await federation.start("heart", *CODE, "--rounds", "1", "--skip-alone")
+    assert (await federation.until("heart"))[-1].status == "completed"
 
 
 async def test_a_site_of_today_trains_with_a_released_coordinator(shell: Shell, old: Version) -> None:

@@ -640,7 +640,7 @@ class SiteWithdrawn(Payload):
     first_round: RoundNumber = optional(0, "first round with an update of the site; 0 if there is none")
 
 
-MAX_HEIRS = 2_000
+MAX_HEIRS = 1_500
 """Most runs, and most sites, that a ``run.deleted`` lists."""
 Heirs = Annotated[tuple[Name, ...], Field(max_length=MAX_HEIRS)]
 

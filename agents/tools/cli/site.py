@@ -19,6 +19,7 @@ from fedbus.agents.tools.cli.deletion import withdraw
 from fedbus.agents.tools.cli.site_audit import audit
 from fedbus.agents.tools.cli.site_join import join
 from fedbus.agents.tools.cli.site_schema import schema
+from fedbus.agents.tools.cli.site_studies import approve, refuse, studies
 from fedbus.agents.tools.cli.token import Expires, end_after, public_url
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.bus.client import Bus
@@ -62,6 +63,9 @@ async def invite(
 
 
 app.command()(join)
+app.command()(studies)
+app.command()(approve)
+app.command()(refuse)
 app.command()(schema)
 
 
@@ -75,7 +79,7 @@ async def list_sites() -> None:
         states = await site_states(bus)
     table = plain_table(("site", "state", "summary of its data", "studies"))
     for each in states:
-        table.add_row(each.site, each.state, each.summary_in_words, each.studies_in_words)
+        table.add_row(each.site, each.state_in_words, each.summary_in_words, each.studies_in_words)
     console.print(table if states else "no sites; invite some with: fedbus site invite NAME...")
 
 

@@ -41,9 +41,8 @@ def audit(
     The coordinator gets invitations, revocations, starts, cancellations, withdrawals, deletions and reads. A site gets
     what it was asked and what it sent, and needs no server for that.
     """
-    # Imported here, because they load the whole client.
-    from fedbus.agents.tools.sites.audit import audit_lines
-    from fedbus.agents.tools.sites.connection import SENT_LOG
+    # Imported here, because the other commands of sites do not need it.
+    from fedbus.agents.tools.sites.audit import SENT_LOG, audit_lines
 
     if site and out:
         raise typer.BadParameter("SITE is for the coordinator, and --out for a site; give only one")

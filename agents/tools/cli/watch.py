@@ -7,10 +7,10 @@ import contextlib
 import json
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 from rich.live import Live
@@ -18,21 +18,27 @@ from rich.live import Live
 from fedbus.agents.core.schemas.events import Progress, RunFinished
 from fedbus.agents.core.views.doubts import run_doubts
 from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.report import read_details
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
 from fedbus.agents.tools.cli.console import console, print_notice, print_warnings
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line, progress_line
 from fedbus.agents.tools.cli.report import print_rare_classes
 from fedbus.agents.tools.cli.shared_options import RunArgument
-from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, stall_diagnosis
+from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, QUIET_S, absent_users, stall_diagnosis
 from fedbus.agents.tools.cli.terminal_layout import keep_drawing
+from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
+from fedbus.bus.interface import EventBus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
+
+if TYPE_CHECKING:
+    from fedbus.agents.runtime.run_control.gateway_bus import GatewayBus
 
 LATEST_LINES = 50
 """Maximum number of lines about the latest events that a live display keeps. Few terminals have space for more."""
@@ -46,6 +52,7 @@ SHORTEST_SILENCE_S, LONGEST_SILENCE_S = 8.0, 60.0
 has stood still for minutes."""
 
 
+@for_researchers
 @asynchronous
 async def watch(
     run: RunArgument,
@@ -58,7 +65,7 @@ async def watch(
 
     You can start watching at any time, also after the run has ended.
     """
-    async with connected("watch") as bus:
+    async with reached("watch") as bus:
         await find_run(bus, run)
         # This logs which events of the run the broker has lost. Do it before the first output.
         await bus.unreadable_subjects(events_of(run))
@@ -76,7 +83,7 @@ async def watch(
     raise typer.Exit(0 if status == "completed" else 1)
 
 
-async def _watch_as_json(bus: Bus, run: str, since: int) -> str:
+async def _watch_as_json(bus: EventBus, run: str, since: int) -> str:
     async with bus.follow(events_of(run), after=since) as items:
         async for item in items:
             if isinstance(item, Stored):
@@ -92,7 +99,7 @@ async def _watch_as_json(bus: Bus, run: str, since: int) -> str:
 
 
 async def follow_to_the_end(
-    bus: Bus, display: RunDisplay, no_client: str = NO_CLIENT, logs: Path | None = None
+    bus: Bus | GatewayBus, display: RunDisplay, no_client: str = NO_CLIENT, logs: Path | None = None
 ) -> RunFinished:
     """Show a run's events, its live progress, and what it is waiting for, until it has finished.
 
@@ -107,15 +114,8 @@ async def follow_to_the_end(
         await caught_up.wait()
         await display.refresh()
 
-    async def show_progress() -> None:
-        async with bus.subscribe_live(Progress, run=run) as messages:
-            async for progress in messages:
-                display.add_progress(progress)
-
     async with (
-        stall_diagnosis(bus, display.view, no_client, logs) as diagnosis,
-        background(diagnosis.report_when_quiet(display.show_missing)),
-        background(show_progress()),
+        _live_news(bus, display, no_client, logs) if isinstance(bus, Bus) else background(_show_absent(bus, display)),
         background(draw()),
         bus.follow(events_of(run)) as items,
     ):
@@ -129,6 +129,34 @@ async def follow_to_the_end(
             if finished is not None and caught_up.is_set():
                 return finished
     raise AssertionError("a live subscription has no end")
+
+
+@contextlib.asynccontextmanager
+async def _live_news(bus: Bus, display: RunDisplay, no_client: str, logs: Path | None) -> AsyncIterator[None]:
+    """Show the progress of clients, and what the run is waiting for, within the block."""
+
+    async def show_progress() -> None:
+        async with bus.subscribe_live(Progress, run=display.view.run) as messages:
+            async for progress in messages:
+                display.add_progress(progress)
+
+    async with (
+        stall_diagnosis(bus, display.view, no_client, logs) as diagnosis,
+        background(diagnosis.report_when_quiet(display.show_missing)),
+        background(show_progress()),
+    ):
+        yield
+
+
+async def _show_absent(bus: GatewayBus, display: RunDisplay) -> None:
+    """Show a researcher the sites for which a quiet run is waiting, until cancelled."""
+    while True:
+        before = display.view.sequence
+        await asyncio.sleep(QUIET_S)
+        is_quiet = display.view.sequence == before
+        # The feed of events reports a gateway that is away.
+        with contextlib.suppress(GatewayUnreachableError):
+            display.show_missing(await absent_users(bus, display.view) if is_quiet else ())
 
 
 class RunDisplay:
