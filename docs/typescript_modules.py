@@ -36,7 +36,7 @@ from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, 
 from fedbus.agents.core.schemas.fits import CONCORDANCE, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
-from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, SiteState
+from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, WITHHELD, SiteState
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
@@ -153,6 +153,7 @@ MODULES = {
             "PRIVACY_NOTES": ("The sentences about a protected run.", NOTES),
             "BLANK_METRICS": ("Explains why a protected run shows fewer figures.", BLANK_METRICS),
             "LARGEST_LOSS": ("Replaces a loss that is not finite.", LARGEST_LOSS),
+            "WITHHELD": ("Why a site does not send its summary.", WITHHELD),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
             "DOUBTS": ("Why a real user's scores may mean little.", DOUBTS),
             "NO_LAST_ROUND": ("The `rounds` of a run that goes on until it is cancelled.", NO_LAST_ROUND),
@@ -310,7 +311,7 @@ UNUSED = {
     "RunLine": "best_accuracy best_is_independent",
     "RunStarted": "config_digest classes batch_norms findings",
     "Score": "negative_r2",
-    "SiteState": "summary",
+    "SiteState": "summary budget",
     "StepSpec": "reduced",
     "SweepState": "version rows columns metric is_percentage measure",
     "SweepEntry": "baseline",

@@ -48,10 +48,12 @@ class SitePresence:
     def _states(self, connected: set[str]) -> list[SiteState]:
         runs = self._driver.runs.attendance.values()
         answers = Counter(answer for run in runs for answer in run.problems.items())
+        expired = self._driver.access.table.expired_sites(datetime.now(UTC))
         return [
             SiteState(
                 site=site,
                 state="revoked" if not is_valid else "connected" if site in connected else "away",
+                expired=site in expired,
                 summary=self.summaries.get(site),
                 withheld=self.status_of(site).withheld,
                 budget=self.status_of(site).budget,
@@ -83,7 +85,8 @@ class SitePresence:
     async def _report(self) -> None:
         while True:
             valid = [each for each in self._states(self._here()) if each.state != "revoked"]
-            await self._bus.publish_live(SitesSeen(sites=tuple(valid[:MAX_SITES])))
+            seats = self._driver.seats.report(time.monotonic())
+            await self._bus.publish_live(SitesSeen(sites=tuple(valid[:MAX_SITES]), seats=seats))
             await asyncio.sleep(SITES_EVERY_S)
 
     async def _listen(self) -> None:
@@ -94,6 +97,7 @@ class SitePresence:
                     # The broker was away, and that time does not count against the sites.
                     self._listening_since = now
                 self._heard_at = now
+                self._driver.seats.hear(report.seats, now)
                 for each in report.sites:
                     if each.state == "connected":
                         self._seen_at[each.site] = now

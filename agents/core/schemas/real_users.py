@@ -85,7 +85,7 @@ PROBLEMS: dict[Problem, str] = {
     "other_run": "it takes part only in another run",
     "failed": "it has an error, which only its own log shows",
     "away": "it is not connected",
-    "revoked": "its invitation is revoked",
+    "revoked": "its invitation is revoked or has expired",
     "kept": "it keeps its scores to itself",
     "too_few": "it has too few held-out examples to share scores, or its own code reports too few",
     "no_evaluate": "its code has no function evaluate",
@@ -188,6 +188,7 @@ class SiteState(Frozen):
     site: Name = Field(description="name of the site")
     state: Literal["connected", "away", "revoked"] = Field(description="revoked: it has no valid token")
     summary: Ref | None = Field(default=None, description="JSON object: the counts and sums of its data")
+    expired: bool = optional(False, "with the state revoked: its invitation has only expired")
     withheld: Waiting | None = optional(None, "why it does not send the summary of its present data")
     budget: SiteBudget | None = optional(None, "only if it has a privacy budget")
     undecided: int = optional(0, "number of open runs that it has yet to approve or refuse", ge=0)
@@ -197,6 +198,11 @@ class SiteState(Frozen):
     def status(self) -> SiteStatus:
         """The part that the site has stated itself."""
         return SiteStatus(withheld=self.withheld, budget=self.budget)
+
+    @property
+    def state_in_words(self) -> str:
+        """Its state, or "expired"."""
+        return "expired" if self.expired else self.state
 
     @property
     def summary_in_words(self) -> str:

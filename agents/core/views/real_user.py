@@ -10,6 +10,8 @@ from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.real_users import DOUBTS, PROBLEMS, Doubt
 from fedbus.agents.core.schemas.results import Score
 
+WITHDRAWN = "it was withdrawn; its updates and scores are deleted, but whatever they added to the models remains"
+
 
 @dataclass(slots=True)
 class RealUserView:
@@ -30,6 +32,7 @@ class RealUserView:
     evaluations: dict[int, UserEvaluated] = field(default_factory=dict)
     excused: dict[int, str] = field(default_factory=dict)
     doubts: set[Doubt] = field(default_factory=set)
+    is_withdrawn: bool = False
     _announced: int | None = None
     """The number of training examples in its latest answer without a problem."""
 
@@ -54,6 +57,8 @@ class RealUserView:
     @property
     def problem(self) -> str:
         """Why it cannot train, or an empty text."""
+        if self.is_withdrawn:
+            return "it was withdrawn"
         return self.joined.reason if self.joined else "it has not joined"
 
     @property
@@ -85,4 +90,6 @@ def doubts_of_users(users: Iterable[RealUserView]) -> tuple[str, ...]:
     sentences = []
     for user in users:
         sentences += [f"{user.user}: {DOUBTS[code]}" for code in DOUBTS if code in user.doubts]
+        if user.is_withdrawn:
+            sentences.append(f"{user.user}: {WITHDRAWN}")
     return tuple(sentences)

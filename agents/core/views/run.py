@@ -28,6 +28,7 @@ from fedbus.agents.core.schemas.events import (
     RoundFailed,
     RoundPayload,
     RunStarted,
+    SiteWithdrawn,
     UpdateRejected,
     UpdateSubmitted,
     UserEvaluated,
@@ -256,6 +257,8 @@ class RunView(RunPhase):
             case UserJoined() | UserEvaluated():
                 if user := self.real_users.get(data.user):
                     user.fold(data)
+            case SiteWithdrawn():
+                self.real_users[data.user].is_withdrawn = True
             case ImagesLabelled():
                 self._count_labels(stored, data)
             case HelperJoined():
@@ -280,6 +283,8 @@ class RunView(RunPhase):
     def _accepts(self, data: Payload) -> bool:
         if data.run != self.run:
             return False
+        if isinstance(data, SiteWithdrawn):
+            return data.user in self.real_users
         if self.finished is not None:
             return isinstance(data, ModelEvaluated | UserEvaluated) and self._has_model(data.round)
         if self.started is None or isinstance(data, RunStarted):

@@ -25,7 +25,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, STORAGE, delays_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, site_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.runtime.run_control.site_lookup import site_states
+from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.agents.tools.cli.console import print_notice
 from fedbus.agents.tools.cli.event_lines import awaited_helpers
 from fedbus.agents.tools.system import AGENTS
@@ -170,6 +170,37 @@ def delays_of(beats: Iterable[Heartbeat], run: str | None = None) -> list[str]:
     ]
 
 
+async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
+    """Return why awaited sites cannot answer, and how to go on. A connected site without a problem is only slow."""
+    if view.started is None or not view.awaited_users:
+        return []
+    states, absent = {each.site: each.state for each in await site_states(bus)}, {}
+    for name in view.awaited_users:
+        state, joined = states.get(name, "revoked"), view.real_users[name].joined
+        if state == "revoked":
+            absent[name] = f"{PROBLEMS[state]}; for a new one: fedbus site invite {name}"
+        elif joined and joined.problem in ("undecided", "declined"):
+            away = f", and {PROBLEMS[state]}" if state == "away" else ""
+            absent[name] = f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
+        elif joined and joined.problem:
+            absent[name] = f"{joined.reason}; its own log says what to correct"
+        elif state == "away":
+            way = f"it must run fedbus site join; if it has lost its token: fedbus site invite {name}"
+            absent[name] = f"{PROBLEMS[state]}; {way}"
+    lines = [f"waiting for {name}: {why}" for name, why in absent.items()]
+    others, quorum = [name for name in view.real_users if name not in absent], view.started.config.quorum
+    if lines and len(others) >= quorum_of(quorum.fraction, view.users):
+        lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
+    elif lines and others:
+        again = f"fedbus run start --from {view.run} --sites {','.join(others)} --start-round"
+        config, done = view.started.config, sum(each.published_at is not None for each in view.rounds.values())
+        if 0 < done < (config.planned_rounds or 0):
+            # A new run would begin again with the first, higher rate.
+            again += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
+        lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
+    return lines
+
+
 class StallDiagnosis:
     """Find out why a run does not advance.
 
@@ -212,37 +243,6 @@ class StallDiagnosis:
             return sorted(waiting - running)
         return []
 
-    async def _absent_users(self) -> list[str]:
-        """Return why awaited sites cannot answer, and how to go on. A connected site without a problem is only slow."""
-        view = self.view
-        if view.started is None or not view.awaited_users:
-            return []
-        states, absent = {each.site: each.state for each in await site_states(self._bus)}, {}
-        for name in view.awaited_users:
-            state, joined = states.get(name, "revoked"), view.real_users[name].joined
-            if state == "revoked":
-                absent[name] = f"{PROBLEMS[state]}; for a new one: fedbus site invite {name}"
-            elif joined and joined.problem in ("undecided", "declined"):
-                away = f", and {PROBLEMS[state]}" if state == "away" else ""
-                absent[name] = f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
-            elif joined and joined.problem:
-                absent[name] = f"{joined.reason}; its own log says what to correct"
-            elif state == "away":
-                way = f"it must run fedbus site join; if it has lost its token: fedbus site invite {name}"
-                absent[name] = f"{PROBLEMS[state]}; {way}"
-        lines = [f"waiting for {name}: {why}" for name, why in absent.items()]
-        others, quorum = [name for name in view.real_users if name not in absent], view.started.config.quorum
-        if lines and len(others) >= quorum_of(quorum.fraction, view.users):
-            lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
-        elif lines and others:
-            again = f"fedbus run start --from {view.run} --sites {','.join(others)} --start-round"
-            config, done = view.started.config, sum(each.published_at is not None for each in view.rounds.values())
-            if 0 < done < (config.planned_rounds or 0):
-                # A new run would begin again with the first, higher rate.
-                again += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
-            lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
-        return lines
-
     def quiet_s(self, sequence: int | None = None) -> float:
         """Return the seconds since the last event or progress, or since the broker was last unreachable.
 
@@ -278,7 +278,7 @@ class StallDiagnosis:
             ]
             return [*sites, *self.heartbeats.delays(self.view.run), *helpers]
         if helpers or not self.view.has.labels:
-            return [*helpers, *await self._absent_users()]
+            return [*helpers, *await absent_users(self._bus, self.view)]
         # Clients may be connected to the gateway of an edge site. ``heartbeats.clients`` does not count them.
         if "gateway" in roles and not self.present(SITE) and self.heartbeats.clients() == 0:
             if outdated := self.heartbeats.count(OUTDATED):

@@ -12,6 +12,7 @@ export interface RealUser {
   announced: number | null;
   /** The doubts of all its answers, because a repair does not change the earlier rounds. */
   readonly doubts: Set<string>;
+  withdrawn?: true;
   /** By round. Round 0 is the base model. */
   readonly evaluations: Map<number, UserEvaluated>;
 }

@@ -195,6 +195,9 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       if (user !== undefined) joinUser(user, event.data);
       break;
     }
+    case 'fedbus.site.withdrawn':
+      view.real_users.get(event.data.user)!.withdrawn = true;
+      break;
     case 'fedbus.user.evaluated':
       view.real_users.get(event.data.user)?.evaluations.set(event.data.round, event.data);
       break;
@@ -223,6 +226,7 @@ export function foldProgress(view: RunView, body: unknown): void {
 
 function isExpected(view: RunView, { type, data }: KnownEvent): boolean {
   if (data.run !== view.run) return false;
+  if (type === 'fedbus.site.withdrawn') return view.real_users.has(data.user);
   const isEvaluation = type === 'fedbus.model.evaluated' || type === 'fedbus.user.evaluated';
   if (view.finished_at !== null) {
     if (!isEvaluation) return false;

@@ -2,6 +2,8 @@
 import { DOUBTS, type UserJoined } from '../schemas/generated/events';
 import type { RealUser } from './real_users';
 
+const WITHDRAWN = 'it was withdrawn; its updates and scores are deleted, but whatever they added to the models remains';
+
 /** Return a user who has not answered yet. */
 export function newRealUser(user: string): RealUser {
   return { user, joined: null, announced: null, doubts: new Set(), evaluations: new Map() };
@@ -21,10 +23,11 @@ export function joinUser(user: RealUser, data: UserJoined): void {
 /** Return a sentence for each doubt of each user. */
 export function doubtsOfUsers(users: Iterable<RealUser>): string[] {
   const sentences = [];
-  for (const { user, doubts } of users) {
+  for (const { user, doubts, withdrawn } of users) {
     for (const [code, text] of Object.entries(DOUBTS)) {
       if (doubts.has(code)) sentences.push(`${user}: ${text}`);
     }
+    if (withdrawn) sentences.push(`${user}: ${WITHDRAWN}`);
   }
   return sentences;
 }

@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { isMoreBetter } from '../../runs/criterion';
 import { owedBy, problemOf, type RealUser, userCurves } from '../../runs/real_users';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
+import { WITHHELD } from '../../schemas/generated/events';
 import type { SiteState } from '../../schemas/generated/gateway';
 import { useModel, useRunName } from '../context';
 import { asSentence, capital, counted, quantity, roundName, stateOf } from '../format';
@@ -31,6 +32,15 @@ const tally = (states: readonly (string | undefined)[]): string =>
     .flatMap((state) => (states.includes(state) ? `${states.filter((each) => each === state).length} ${state}` : []))
     .join(', ');
 
+/** Say what a site has yet to approve, or has refused. */
+function openDecisions({ withheld, undecided, declined }: Omit<SiteState, 'site' | 'state'>): string[] {
+  const texts = [];
+  if (withheld) texts.push(`its newest summary ${WITHHELD[withheld]}`);
+  if (undecided > 0) texts.push(`it has yet to decide on ${quantity(undecided, 'runs')}`);
+  if (declined > 0) texts.push(`it has refused ${quantity(declined, 'runs')}`);
+  return texts;
+}
+
 /** The sites that the gateway has invited, if there are any. */
 export function InvitedSites(): JSX.Element | null {
   const { sites } = useModel();
@@ -38,9 +48,12 @@ export function InvitedSites(): JSX.Element | null {
   return (
     <Card title="Invited sites" id="invited" aside={<span class="soft">{tally(sites.map(({ state }) => state))}</span>}>
       <ul class="plain invited">
-        {sites.map(({ site, state }) => (
+        {sites.map(({ site, state, ...details }) => (
           <li key={site}>
-            <b>{site}</b> <Chip kind={state}>{state}</Chip>
+            <b>{site}</b> <Chip kind={state}>{details.expired ? 'expired' : state}</Chip>
+            {openDecisions(details).map((text) => (
+              <small key={text}> {asSentence(text)}</small>
+            ))}
           </li>
         ))}
       </ul>
@@ -111,10 +124,11 @@ function Site(props: SiteProps): JSX.Element {
     joined?.problem === null &&
     (connection ? connection === 'connected' : task?.state === 'working');
   const evaluation = evaluations.get(until ?? Math.max(...evaluations.keys()));
+  const whyNotJoined = site.withdrawn ? 'it was withdrawn' : 'it has not joined the run';
   const note = isExcused
     ? `round ${round!.round} went on without it: ${task.reason}`
     : joined === null
-      ? 'it has not joined the run'
+      ? whyNotJoined
       : evaluation?.problem && `no scores for ${roundName(evaluation.round)}: ${problemOf(evaluation)}`;
   // Own code may tell its numbers only with its results.
   const examples = joined?.examples ?? task?.trained_images;
