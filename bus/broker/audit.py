@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 
+from nats.js.errors import NotFoundError
 from pydantic import ValidationError
 
 from fedbus.bus.broker.connection import BrokerConnection
@@ -23,14 +24,18 @@ class AuditTrail:
         self._denied_at: int | None = None
 
     async def add(self, entry: AuditEntry) -> None:
-        """Store an entry. With the permissions of an earlier version, only warn, so that such a broker still works."""
+        """Store an entry. Only warn if the broker is still set up for an earlier version, so that runs go on."""
         connection = self._connection
         # A denial takes seconds. New permissions come with a restart of the broker, which ends the connection.
         if self._denied_at == connection.losses:
             return
         body = entry.model_dump_json(exclude_defaults=True).encode()
         try:
+            # Publishing to a missing stream would wait for ever.
+            await connection.stream_info(AUDIT_STREAM)
             await connection.persist(lambda: connection.js.publish(entry.subject, body, stream=AUDIT_STREAM))
+        except NotFoundError:
+            log.warning("the audit trail gets no entries until the operator has run `fedbus streams`")
         except BrokerOutdatedError as error:
             self._denied_at = connection.losses
             log.warning("the audit trail gets no entries: %s (%s)", error.message, error.hint)

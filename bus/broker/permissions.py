@@ -243,6 +243,11 @@ def unknown_role_hint(settings: BusSettings) -> str:
     return f"if an earlier version started it, restart it with this one, which adds the login {settings.user}; else "
 
 
+def is_agent(user: str | None) -> bool:
+    """Return whether a login is that of another role than the operator, which may not create streams."""
+    return user is not None and user != OPERATOR and _is_role(user)
+
+
 def _is_role(name: str) -> bool:
     try:
         return name in roles()

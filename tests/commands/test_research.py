@@ -50,7 +50,7 @@ async def test_a_researcher_does_a_study_that_nobody_else_owns_and_the_audit_has
     await shell.run("site", "revoke", "oslo")
     first = await log_in(laptop, federation, "ada")
     assert "--sites lyon --like" in await laptop.run("site", "schema", "--label", "ill", "--sites", "lyon")
-    assert "for 'bern', 'lyon'" in await laptop.run("site", "schema", "--label", "ill")
+    assert "for bern, lyon" in await laptop.run("site", "schema", "--label", "ill")
     await laptop.run("run", "start", "--name", "heart", "--sites", "all", *FIT, "--start-round")
     assert "started by ada" in await laptop.run("watch", "heart")
 

@@ -66,7 +66,7 @@ async def test_the_operator_is_told_what_a_restore_has_undone(shell: Shell) -> N
             await shell.run(*command.split())
         assert "restore" not in await shell.run("token", "list")
 
-    broker = await shell.start("broker", "--port", "0")
+    broker = await shell.start("broker", "--nats-port", "0")
     await broker.says("NATS on")
     await remove_all()
     await broker.stop()

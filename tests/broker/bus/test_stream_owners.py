@@ -94,8 +94,8 @@ async def test_a_reader_creates_no_streams(shared: JetStreamContext) -> None:
 async def released(js: JetStreamContext, **changed: Any) -> list[StreamConfig]:
     """Create the streams as released versions did, and return their configurations."""
     for stream in STREAMS:
-        assert stream.name is not None
-        await js.add_stream(replace(stream, metadata=None, description=RELEASED[stream.name], **changed))
+        if stream.name in RELEASED:
+            await js.add_stream(replace(stream, metadata=None, description=RELEASED[stream.name], **changed))
     return await configs(js)
 
 
