@@ -31,7 +31,7 @@ async def data_of_bern(bus: Bus) -> tuple[dict[str, bytes], list[bytes]]:
         data = stored.event.data
         if data.user == "bern" and (ref := data.update if isinstance(data, UpdateSubmitted) else data.sums):
             refs.append(ref)
-            events.append(data.model_dump_json().encode())
+            events.append((await bus.connection.message_at("EVENTS", stored.sequence)).data)
     return {ref.name.removeprefix("sha256-"): await bus.objects.get(ref) for ref in refs}, events
 
 
@@ -58,7 +58,7 @@ async def test_a_site_is_withdrawn_and_a_run_deleted(shell: Shell) -> None:
     assert "add --yes" in await shell.run("site", "withdraw", "bern", code=2)
     assert "has not ended" in await shell.run("run", "delete", "open", "--yes", code=2)
     stored = on_disk(shell.folder)
-    assert all(secret in stored for secret in secrets)
+    assert not [secret for secret in secrets if secret not in stored]
     assert await has_status(200)
 
     said = await shell.run("site", "withdraw", "bern", "--yes")
@@ -71,6 +71,7 @@ async def test_a_site_is_withdrawn_and_a_run_deleted(shell: Shell) -> None:
     assert "withdrawn" in await shell.run("watch", "heart")
     for command in ("report heart", "users heart", "model export heart -o model", "record heart -o heart.jsonl"):
         await shell.run(*command.split())
+    assert "withdrawn" in (shell.folder / "model/README.md").read_text()
     assert "site_withdrawn" in await shell.run("verify", "heart", code=1)
     assert "site_withdrawn" in await shell.run("replay", "heart.jsonl", code=1)
 

@@ -22,7 +22,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.objects.eraser import Eraser
-from fedbus.bus.schemas.subjects import filter_of
+from fedbus.bus.schemas.subjects import EVENT_STREAM, filter_of
 from fedbus.bus.stream.erasure import check_erasable
 
 SHUT_OUT_S = 2 * POLL_S
@@ -36,6 +36,7 @@ class Erased:
 
     events: int
     objects: int
+    is_replicated: bool
     postponed: int = 0
 
 
@@ -78,7 +79,7 @@ async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
     strays = Strays(bus.objects, now, in_use, has_open_runs=bool(await open_runs(bus)))
     await strays.erase(without_event, eraser)
     await eraser.erase()
-    return Erased(eraser.erased_events, eraser.erased_objects, strays.postponed)
+    return Erased(eraser.erased_events, eraser.erased_objects, await _is_replicated(bus), strays.postponed)
 
 
 async def _shut_out(bus: Bus, site: str) -> None:
@@ -121,7 +122,12 @@ async def delete_run(bus: Bus, run: str, progress: Progress) -> Erased:
     eraser = await _eraser(bus, f"the run {run} was deleted", progress)
     await eraser.survey()
     await eraser.erase()
-    return Erased(eraser.erased_events, eraser.erased_objects)
+    return Erased(eraser.erased_events, eraser.erased_objects, await _is_replicated(bus))
+
+
+async def _is_replicated(bus: Bus) -> bool:
+    config = (await bus.connection.stream_info(EVENT_STREAM)).config
+    return (config.num_replicas or 1) > 1
 
 
 async def _eraser(bus: Bus, reason: str, progress: Progress) -> Eraser:

@@ -40,7 +40,7 @@ from fedbus.agents.runtime.run_control.run_file import (
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far, find_models
 from fedbus.agents.runtime.run_control.run_setup import put_with_states
 from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunObjects, RunSources
-from fedbus.agents.runtime.run_control.site_lookup import with_invited
+from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, with_invited
 from fedbus.agents.runtime.run_control.site_restart import what_begins_anew, withdrawal_warning
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.client import Bus
@@ -134,7 +134,7 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -
         changes["code_digest"] = code_digest(str(sources.pop("code")))
     for key in [f"sources.{name}" for name in sources] + ["examples_per_user"] * ("images_per_user" in changes):
         raise RunFileError(f"the new run reads the sites' data and model as {started.run} did", hint=f"omit `{key}`")
-    assert isinstance(bus, Bus), "simulations have called check_on_server"
+    assert isinstance(bus, Bus | SiteDirectory), "simulations have called check_on_server"
     return await with_invited(bus, {"sites": config.sites} | changes)
 
 

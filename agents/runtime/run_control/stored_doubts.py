@@ -12,6 +12,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.views.doubts import model_doubts
 from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
+from fedbus.agents.runtime.run_control.lineage import withdrawn_sites_in
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.subjects import filter_of
@@ -25,6 +26,8 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[
         with suppress(FedbusError, ValueError):
             details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
     sites = [await _latest_answer(bus, started.run, site) for site in started.config.sites]
+    withdrawn = sorted(await withdrawn_sites_in(bus, started, number))
+    sites += [RealUserView(site, is_withdrawn=True) for site in withdrawn]
     return model_doubts(started, evaluation, details) + doubts_of_users(sites)
 
 

@@ -31,12 +31,15 @@ Yes = Annotated[bool, typer.Option("--yes", help="Do not ask before deleting.")]
 STAYS_OF_A_SITE = """
 Not deleted:
   - its runs' models, schemas, pooled sums and pooled scores. Subtracting the other sites'
-    figures from them reveals the site's totals. To delete them: fedbus run delete RUN
+    figures from them reveals the site's totals. Once you have the new models: fedbus run delete RUN
   - its name, and the kinds of its problems, in runs, logs and the audit trail
   - schema files, exports, reports, recordings, backups, and whatever other sites have received"""
 STAYS_OF_A_RUN = """\
 Not deleted: its name and how it ended, what other runs use, logs, the audit trail,
 exports, reports, recordings, backups, and copies at sites and clients."""
+STAYS_IN_A_CLUSTER = (
+    "The replication logs of this cluster keep recent messages on disk, until its brokers compact them."
+)
 
 
 def withdraw(name: Annotated[str, typer.Argument(help="Name of the site.")], yes: Yes = False) -> None:
@@ -102,6 +105,8 @@ async def _withdraw(site: str) -> None:
         typer.echo(f"  {run.started.run}: {_rounds_with(site, run)}{state}")
         typer.echo(f"    {how_to_repeat(run, valid)}")
     typer.echo(STAYS_OF_A_SITE)
+    if erased.is_replicated:
+        typer.echo(STAYS_IN_A_CLUSTER)
 
 
 def _rounds_with(site: str, run: RunHistory) -> str:
@@ -143,6 +148,8 @@ async def _delete(run: str) -> None:
             erased = await delete_run(bus, run, progress)
     typer.echo(f"{run} is deleted: {_counts(erased)}.")
     typer.echo(STAYS_OF_A_RUN)
+    if erased.is_replicated:
+        typer.echo(STAYS_IN_A_CLUSTER)
 
 
 def _counts(erased: Erased) -> str:

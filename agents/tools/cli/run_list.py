@@ -36,9 +36,10 @@ from fedbus.agents.core.views.metric import (
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_run, users_at_sites
 from fedbus.agents.tools.analysis.text_tables import plain_table
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.shared_options import RunArgument
+from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.bus.errors import NoStreamsError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.envelope import Stored
@@ -97,6 +98,7 @@ class ListedRun(RunSummary):
         return f"{count}/{self.rounds}" if self.started.config.planned_rounds else str(count)
 
 
+@for_researchers
 def run_list(
     open_only: Annotated[bool, typer.Option("--open", help="List only unfinished runs.")] = False,
 ) -> None:
@@ -121,6 +123,7 @@ def run_list(
     console.print(table if summaries else "no runs; start one with: fedbus run start")
 
 
+@for_researchers
 def run_show(
     run: RunArgument,
     toml: Annotated[
@@ -147,6 +150,7 @@ def run_show(
     rows = {
         "status": f"{summary.status}{reason}{f' [{summary.code}]' if summary.code else ''}",
         "started": f"{summary.time.astimezone():%Y-%m-%d %H:%M:%S}",
+        **({"started by": summary.started.by} if summary.started.by else {}),
         "models": f"{summary.models} of {number_of(config.rounds, 'rounds')}",
         **_criterion_row(config, score),
         metric.name: "not evaluated yet" if score is None else metric.text(score.value),
@@ -214,7 +218,7 @@ async def _visitor_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
     from fedbus.agents.tools.analysis.report.real_text import visitor_lines
 
     config = summary.started.config
-    async with connected("cli") as bus:
+    async with reached("cli") as bus:
         view = RunView.of(await events_so_far(bus, summary.started.run))
     rows["models"] = str(summary.models) if config.is_endless else rows["models"]
     rows["users"] = (
@@ -228,7 +232,7 @@ async def _visitor_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
 
 
 async def _users_row(started: RunStarted) -> str:
-    async with connected("cli") as bus:
+    async with reached("cli") as bus:
         at_sites = await users_at_sites(bus, started)
     simulated = started.config.users - at_sites
     parts = [f"{simulated} with {examples_per_user(started)}"] if simulated else []
@@ -241,7 +245,7 @@ async def _privacy_rows(run: str) -> dict[str, str]:
     from fedbus.agents.core.views.privacy import privacy_of
     from fedbus.agents.core.views.run import RunView
 
-    async with connected("cli") as bus:
+    async with reached("cli") as bus:
         privacy = privacy_of(RunView.of(await events_so_far(bus, run)))
     assert privacy is not None
     helpers = {f"helper {name}": key or "has not joined" for name, key in privacy.helpers.items()}
@@ -257,6 +261,7 @@ def _closing(config: RunConfig) -> dict[str, str]:
     return {"new model": f"after {' or '.join(conditions)}"}
 
 
+@for_researchers
 @asynchronous
 async def run_cancel(
     run: RunArgument,
@@ -266,7 +271,7 @@ async def run_cancel(
     # Import it here, because it takes long and the other commands do not need it.
     from fedbus.agents.runtime.run_control.run_commands import cancel_run
 
-    async with connected("cli", writes=True) as bus:
+    async with reached("cli", writes=True) as bus:
         ended = await cancel_run(bus, run, reason)
     if ended.status == "cancelled":
         console.print(f"{run} is cancelled")
@@ -315,7 +320,7 @@ async def _summaries(run: str) -> list[ListedRun]:
         RunUnknownError: the bus has no run of this name.
     """
     summaries: dict[str, ListedRun] = {}
-    async with connected("cli") as bus:
+    async with reached("cli") as bus:
         if run != "*":
             await find_run(bus, run)
         async for stored in stored_events(bus, [events_of_type(event.TYPE, run) for event in SUMMARISED_EVENTS]):

@@ -1,0 +1,67 @@
+"""Which models contain a withdrawn site, and which events go with it."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.events import (
+    ModelEvaluated,
+    ModelPublished,
+    RunStarted,
+    SiteWithdrawn,
+    UpdateSubmitted,
+    UserJoined,
+)
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.deletion.fates import Fates
+from fedbus.agents.runtime.deletion.lineage import Lineage
+from fedbus.agents.tools.cli.deletion import how_to_repeat
+from fedbus.bus.interface import reference_to
+from fedbus.bus.objects.eraser import Fate
+from fedbus.bus.schemas.payload import Payload
+
+
+def run_of(name: str, base: int, result: int, *sites: str) -> list[Payload]:
+    """Return a run of one round. Each model is named by a digit."""
+    parent, model = (reference_to(str(digit) * 64, 4, "") for digit in (base, result))
+    config = RunConfig.model_construct(sites=sites, rounds=1)
+    return [
+        RunStarted.model_construct(run=name, config=config, base_model=parent),
+        *(UpdateSubmitted.model_construct(run=name, round=1, user=site) for site in sites),
+        ModelPublished.model_construct(run=name, round=1, model=model, parent=parent),
+    ]
+
+
+FIRST, CHILD = run_of("first", 0, 1, "bern", "lyon"), run_of("child", 1, 2, "lyon")
+WITHDRAWAL = SiteWithdrawn(run="first", user="bern", first_round=1)
+
+
+def test_a_continued_run_contains_the_site_and_is_repeated_from_the_untrained_model() -> None:
+    lineage = Lineage([*FIRST, *CHILD, WITHDRAWAL, *run_of("later", 2, 3, "lyon"), *run_of("clean", 0, 4, "lyon")])
+    assert [run.started.run for run in lineage.containing("bern")] == ["first", "child", "later"]
+    assert lineage.runs["later"].withdrawn_in(0) == {"bern"}
+    assert not lineage.runs["first"].withdrawn_in(0)
+    assert "--from first --round 0 --rounds 3 --sites lyon " in how_to_repeat(lineage.runs["later"], {"lyon"})
+
+
+def test_the_deletion_of_a_run_does_not_hide_its_sites_in_later_models() -> None:
+    deletion = Lineage([*FIRST, *CHILD]).record_of_deletion("first")
+    child = Lineage([*CHILD, deletion, WITHDRAWAL]).runs["child"]
+    assert child.withdrawn_in(1) == {"bern"}
+    assert "was deleted" in how_to_repeat(child, {"lyon"})
+
+
+def test_new_runs_of_a_site_that_is_invited_again_get_no_warning() -> None:
+    assert not Lineage([*FIRST, WITHDRAWAL, *run_of("new", 0, 5, "bern")]).runs["new"].withdrawn_in(1)
+
+
+def test_other_updates_and_scores_that_pool_only_the_site_go_too() -> None:
+    fates = Fates([WITHDRAWAL])
+    for data, fate in (
+        (FIRST[1], Fate.ERASED),
+        (FIRST[2], Fate.RELEASED),
+        (UserJoined(run="first", user="bern", examples=5), Fate.ERASED),
+        (UserJoined(run="first", user="bern", problem="other_run"), Fate.KEPT),
+        (ModelEvaluated.model_construct(run="first", round=1, users=("bern",)), Fate.ERASED),
+        (ModelEvaluated.model_construct(run="first", round=2, users=("bern", "lyon")), Fate.KEPT),
+        (None, Fate.ERASED),
+    ):
+        assert fates.of("ev.first.some.event.bern", data) is fate
