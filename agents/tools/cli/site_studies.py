@@ -91,7 +91,7 @@ def _print_study(book: StudyBook, request: Request) -> None:
         _print(line)
     if name == SUMMARY:
         for line in book.content_file(request).read_text("utf-8").split("\n"):
-            _print(line)
+            typer.echo(one_line(line))
     else:
         typer.echo(f"every detail, such as ranges and scales: {book.content_file(request)}")
     book.note_shown(request)

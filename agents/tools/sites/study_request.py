@@ -130,6 +130,8 @@ def _sent_lines(terms: SiteTerms, run: SiteRun | None) -> Iterator[str]:
     scores = "losses, counts and histograms" + ", or the means that your code returns" * bool(config.code_digest)
     alone = "" if config.skip_alone else ", also for a model that it trains alone"
     yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
+    if config.fit:
+        yield "sends with the last scores: predicted and observed means in groups of held-out rows"
 
 
 def _mask_line(terms: SiteTerms, config: RunConfig) -> str:

@@ -30,6 +30,12 @@ export const PRIVACY_NOTES = {
 export const BLANK_METRICS = 'A masked update has no predictions, losses, counts or times, because they would reveal data.';
 /** Replaces a loss that is not finite. */
 export const LARGEST_LOSS = 10_000;
+/** Why a site does not send its summary. */
+export const WITHHELD = {
+  undecided: 'awaits the site\'s approval',
+  declined: 'is refused by the site',
+  held_back: 'is held back, because the data have changed',
+};
 /** Why a real user does not train, or sends no scores. */
 export const PROBLEMS = {
   missing_column: 'it lacks or withholds a column',
@@ -47,7 +53,7 @@ export const PROBLEMS = {
   other_run: 'it takes part only in another run',
   failed: 'it has an error, which only its own log shows',
   away: 'it is not connected',
-  revoked: 'its invitation is revoked',
+  revoked: 'its invitation is revoked or has expired',
   kept: 'it keeps its scores to itself',
   too_few: 'it has too few held-out examples to share scores, or its own code reports too few',
   no_evaluate: 'its code has no function evaluate',
@@ -58,6 +64,14 @@ export const PROBLEMS = {
   few_cases: 'it has fewer events, or rows of a class, than its --min-count',
   many_steps: 'it has answered as many steps as its rules allow',
   refused_step: 'its rules have refused a step that would rest on too few of its rows',
+  needs_noise: 'it has a privacy budget, and the run is not one that its noise can protect',
+  no_budget: 'the run needs more of its privacy budget than is left',
+  own_noise: 'it has not agreed to share its noise in this way',
+  last_only: 'it scores only the last model, to save its privacy budget',
+  unapproved: 'it was asked for something else than it has approved',
+  undecided: 'it has yet to approve or refuse the study',
+  declined: 'it has refused the study',
+  held_back: 'it holds back data that have changed',
 };
 /** Why a real user's scores may mean little. */
 export const DOUBTS = {
@@ -230,11 +244,21 @@ export const RoundStarted = record({
 });
 export type RoundStarted = Checked<typeof RoundStarted>;
 
+/** The operator erases this finished run. */
+export const RunDeleted = record({
+  run: text(),
+  continued_by: withDefault(list(text()), []),
+  sites: withDefault(list(text()), []),
+  withdrawn: withDefault(list(text()), []),
+});
+export type RunDeleted = Checked<typeof RunDeleted>;
+
 /** The run ended. */
 export const RunFinished = record({
   run: text(),
   status: literal('completed', 'failed', 'cancelled'),
   reason: withDefault(text(), ''),
+  by: withDefault(text(), ''),
 });
 export type RunFinished = Checked<typeof RunFinished>;
 
@@ -320,6 +344,8 @@ export const RunStarted = record({
   attackers: withDefault(list(text()), []),
   forked_from: optional(ForkedFrom),
   fit: optional(FitProgress),
+  by: withDefault(text(), ''),
+  owner: optional(text()),
 });
 export type RunStarted = Checked<typeof RunStarted>;
 
@@ -332,6 +358,10 @@ export const SealsChecked = record({
   refusal: withDefault(text(), ''),
 });
 export type SealsChecked = Checked<typeof SealsChecked>;
+
+/** The operator erases what a site has sent to this finished run. */
+export const SiteWithdrawn = record({ run: text(), user: text(), first_round: withDefault(integer(0), 0) });
+export type SiteWithdrawn = Checked<typeof SiteWithdrawn>;
 
 /** An update does not count, or no client could do the task. */
 export const UpdateRejected = record({
@@ -428,9 +458,11 @@ export const EVENTS = {
   'fedbus.round.failed': RoundFailed,
   'fedbus.round.planned': RoundPlanned,
   'fedbus.round.started': RoundStarted,
+  'fedbus.run.deleted': RunDeleted,
   'fedbus.run.finished': RunFinished,
   'fedbus.run.started': RunStarted,
   'fedbus.seals.checked': SealsChecked,
+  'fedbus.site.withdrawn': SiteWithdrawn,
   'fedbus.task.assigned': Task,
   'fedbus.update.rejected': UpdateRejected,
   'fedbus.update.submitted': UpdateSubmitted,

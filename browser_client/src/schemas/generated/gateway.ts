@@ -57,7 +57,14 @@ export const ClientInfo = record({
 export type ClientInfo = Checked<typeof ClientInfo>;
 
 /** What the gateways know about an invited site. */
-export const SiteState = record({ site: text(), state: literal('connected', 'away', 'revoked') });
+export const SiteState = record({
+  site: text(),
+  state: literal('connected', 'away', 'revoked'),
+  expired: withDefault(flag, false),
+  withheld: optional(literal('undecided', 'declined', 'held_back')),
+  undecided: withDefault(integer(0), 0),
+  declined: withDefault(integer(0), 0),
+});
 export type SiteState = Checked<typeof SiteState>;
 
 /** The newest round of an open run with visitors. */
