@@ -11,6 +11,7 @@ from nats.js.errors import ServiceUnavailableError
 
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
 from fedbus.bus.broker.nats_client import NO_JETSTREAM_CODES, error_text
+from fedbus.bus.broker.permissions import is_agent
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError
@@ -67,7 +68,10 @@ async def update_streams(settings: BusSettings, *, wait_s: float) -> int:
 async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) -> None:
     address = link.settings.place
     if create:
-        attempt = partial(ensure_topology, link.js, replicas=link.settings.replicas, address=address)
+        with_audit = not is_agent(link.user)
+        attempt = partial(
+            ensure_topology, link.js, with_audit=with_audit, replicas=link.settings.replicas, address=address
+        )
     else:
         attempt = partial(check_topology, link.js, address=address)
     try:

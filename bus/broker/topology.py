@@ -142,11 +142,14 @@ async def check_topology(js: JetStreamContext, *, address: str) -> None:
         )
 
 
-async def ensure_topology(js: JetStreamContext, *, replicas: int | None = None, address: str = "NATS_URL") -> None:
+async def ensure_topology(
+    js: JetStreamContext, *, replicas: int | None = None, address: str = "NATS_URL", with_audit: bool = True
+) -> None:
     """Create missing streams, and update outdated ones. Safe to run at any time.
 
     Args:
         replicas: number of brokers that store each stream; ``None`` keeps the current number.
+        with_audit: also set up the audit trail. Agents work without it, so that an upgrade does not make them wait.
         address: address of the broker, for messages.
 
     Raises:
@@ -165,6 +168,8 @@ async def ensure_topology(js: JetStreamContext, *, replicas: int | None = None, 
     created: list[str] = []
     for wanted, present in zip(wanted_streams, present_streams, strict=True):
         assert wanted.name is not None
+        if wanted.name == AUDIT_STREAM and not with_audit:
+            continue
         try:
             if present is None:
                 await js.add_stream(wanted)

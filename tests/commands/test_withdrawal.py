@@ -83,8 +83,9 @@ async def test_a_site_is_withdrawn_and_a_run_deleted(shell: Shell) -> None:
     async with federation.http() as http:
         assert [line["run"] for line in (await http.get("/runs")).json()] == ["open", "again"]
 
-    federation.up.process.send_signal(signal.SIGTERM)
-    await federation.up.ended()
+    for running in (federation.sites["lyon"], federation.sites["oslo"], federation.up):
+        running.process.send_signal(signal.SIGTERM)
+        await running.ended()
     restarted = await shell.start("up", "--port", "0", "--nats-port", "0")
     await restarted.says("Start a run")
     assert "No problems found" in await shell.run("verify", "again")

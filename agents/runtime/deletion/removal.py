@@ -10,18 +10,18 @@ from datetime import UTC, datetime
 
 from fedbus.agents.core.schemas.events import RunDeleted, RunFinished, RunStarted, SiteWithdrawn
 from fedbus.agents.runtime.deletion.fates import EVENTS_OF_SITES, Fates, described_site
-from fedbus.agents.runtime.deletion.lineage import read_lineage
 from fedbus.agents.runtime.deletion.strays import Strays
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.accountability import record_deletion, record_withdrawal, revoke_token
+from fedbus.agents.runtime.run_control.lineage import read_lineage
 from fedbus.agents.runtime.run_control.run_commands import cancel_run
 from fedbus.agents.runtime.run_control.run_lookup import RunStartLostError, end_of, events_so_far, find_run, is_deleted
 from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.client import Bus
+from fedbus.bus.eraser import Eraser
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import stored_events
-from fedbus.bus.objects.eraser import Eraser
 from fedbus.bus.schemas.subjects import EVENT_STREAM, filter_of
 from fedbus.bus.stream.erasure import check_erasable
 

@@ -12,10 +12,10 @@ from datetime import datetime, timedelta
 
 from fedbus.agents.core.schemas.events import AGGREGATOR, EVALUATOR
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
+from fedbus.bus.eraser import Eraser
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.objects.bucket import ObjectEntry
-from fedbus.bus.objects.eraser import Eraser
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.payload import GATEWAY

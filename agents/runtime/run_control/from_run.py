@@ -27,9 +27,9 @@ from fedbus.agents.core.schemas.run_dataset import DataAtSitesError, RunDataset
 from fedbus.agents.core.schemas.setting_list import SITE_SOURCES, Settings, flat
 from fedbus.agents.core.views.best import ScoredRound, name_of
 from fedbus.agents.core.views.metric import criterion_text
-from fedbus.agents.runtime.deletion.lineage import withdrawn_sites_in
 from fedbus.agents.runtime.own_code.model import code_digest
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS
+from fedbus.agents.runtime.run_control.lineage import withdrawn_sites_in
 from fedbus.agents.runtime.run_control.run_file import (
     PreparedRun,
     RunFileError,

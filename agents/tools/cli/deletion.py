@@ -11,7 +11,6 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.runtime.deletion.lineage import RunHistory, read_lineage
 from fedbus.agents.runtime.deletion.removal import (
     Erased,
     check_deletion,
@@ -22,6 +21,7 @@ from fedbus.agents.runtime.deletion.removal import (
     withdraw_site,
 )
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.run_control.lineage import RunHistory, read_lineage
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.shared_options import RunArgument

@@ -15,8 +15,8 @@ from fedbus.agents.core.schemas.events import RoundStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
+from fedbus.bus.eraser import Eraser, Fate
 from fedbus.bus.interface import JSON_TYPE, stored_events
-from fedbus.bus.objects.eraser import Eraser, Fate
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS
 from fedbus.bus.schemas.values import Ref
