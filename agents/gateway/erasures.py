@@ -10,10 +10,10 @@ from fedbus.agents.core.schemas.events import RunDeleted, SiteWithdrawn
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.objects import ObjectPaths
 from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.bus.broker.erasure import count_notes
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import filter_of
-from fedbus.bus.stream.erasure import count_notes
 
 POLL_S = 1.0
 """Seconds between checks for an erasure. A site without runs is withdrawn without any event."""
@@ -36,7 +36,7 @@ async def follow_erasures(driver: CoreDriver, objects: ObjectPaths, presence: Si
 
 
 async def _forget_summaries(driver: CoreDriver, presence: SitePresence) -> None:
-    """Forget what revoked sites have said, and erased summaries. An invited site then sends its own again."""
+    """Forget the statuses of revoked sites, and erased summaries. An invited site then sends its summary again."""
     for state in presence.states():
         if state.state == "revoked":
             presence.statuses.pop(state.site, None)

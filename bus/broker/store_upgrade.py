@@ -9,10 +9,8 @@ import hashlib
 import json
 from pathlib import Path
 
-from nats.js.api import StreamConfig
-
 from fedbus.bus.broker.highway_hash import highway_hash
-from fedbus.bus.broker.topology import is_ours
+from fedbus.bus.broker.topology import is_ours_on_disk
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
@@ -27,16 +25,9 @@ def allow_deletions(store: Path) -> None:
         after = before.replace(_DENIED, _ALLOWED)
         # Another checksum means damage or an unknown format. Then the files stay as they are.
         is_understood = checksum.read_bytes() in (_checksum(before), _checksum(after))
-        if after != before and is_understood and _is_of_fedbus(before):
+        if after != before and is_understood and is_ours_on_disk(json.loads(before)):
             _replace(checksum, _checksum(after))
             _replace(settings, after)
-
-
-def _is_of_fedbus(settings: bytes) -> bool:
-    fields = json.loads(settings)
-    return is_ours(
-        StreamConfig(name=EVENT_STREAM, description=fields.get("description"), metadata=fields.get("metadata"))
-    )
 
 
 def _checksum(settings: bytes) -> bytes:

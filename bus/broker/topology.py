@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Any
 
 import nats.errors
 from nats.js import JetStreamContext
@@ -123,6 +124,12 @@ def is_ours(config: StreamConfig) -> bool:
     if MARK.items() <= (config.metadata or {}).items():
         return True
     return (config.name, config.description) in _OLD_DESCRIPTIONS.items()
+
+
+def is_ours_on_disk(settings: dict[str, Any]) -> bool:
+    """Return ``is_ours`` for the settings that a broker keeps in a stream's folder."""
+    fields: dict[str, Any] = {name: settings.get(name) for name in ("name", "description", "metadata")}
+    return is_ours(StreamConfig(**fields))
 
 
 async def check_topology(js: JetStreamContext, *, address: str) -> None:

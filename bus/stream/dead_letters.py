@@ -18,10 +18,11 @@ from weakref import WeakKeyDictionary
 from nats.js.api import RawStreamMsg
 
 from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.direct_get import is_broker_reply
+from fedbus.bus.broker.direct_get import DirectMessage, is_broker_reply, read_stored
+from fedbus.bus.broker.erasure import erase_message, erased_sequences
 from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.process.logs import escaped
-from fedbus.bus.schemas.subjects import EVENT_STREAM, DlqSubject, flood_subject, sender_of
+from fedbus.bus.schemas.subjects import EVENT_STREAM, DlqSubject, flood_subject, parse_dlq_subject, sender_of
 
 REASON, SUBJECT = "Fedbus-Reason", "Fedbus-Subject"
 """Headers of a dead letter: why it is one, and the subject of the event."""
@@ -160,3 +161,19 @@ async def newest_on_dlq(connection: BrokerConnection, subject: DlqSubject) -> tu
     """
     message = await connection.last_message(DLQ_STREAM, str(subject))
     return (message.seq or 0 if message else 0), message is not None and not is_broker_reply(message)
+
+
+async def erase_dead_letters(connection: BrokerConnection) -> None:
+    """Erase the dead letters of all erased events."""
+    events = await erased_sequences(connection)
+    letters = [
+        letter.sequence async for letter in read_stored(connection, DLQ_STREAM, ">") if _event_of(letter) in events
+    ]
+    for sequence in letters:
+        await erase_message(connection, DLQ_STREAM, sequence)
+
+
+def _event_of(letter: DirectMessage) -> int:
+    """Return the sequence of the event that a dead letter copies, or 0. An advisory of the broker copies none."""
+    subject = parse_dlq_subject(letter.subject)
+    return subject.sequence if subject else int_header(letter.headers, SEQUENCE)

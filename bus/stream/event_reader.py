@@ -13,12 +13,12 @@ from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import find_lost_sequences, is_broker_reply, stream_state
+from fedbus.bus.broker.erasure import erased_sequences
 from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.interface import CaughtUp
 from fedbus.bus.schemas.envelope import Stored, parse_event
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, event_subject, matches
 from fedbus.bus.stream.dead_letters import send_to_dlq
-from fedbus.bus.stream.erasure import erased_sequences
 from fedbus.bus.stream.publisher import event_in
 from fedbus.bus.stream.pull_reader import ConsumerGone, MessageMetadata, PullReader, metadata_of
 

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.real_users import EXCUSED
-from fedbus.bus.eraser import Fate
+from fedbus.bus.objects.eraser import Fate
 from fedbus.bus.schemas.payload import Payload
 
 EVENTS_OF_SITES = (UserJoined, UserEvaluated, UpdateSubmitted, UpdateRejected)

@@ -17,13 +17,14 @@ from fedbus.agents.runtime.run_control.lineage import read_lineage
 from fedbus.agents.runtime.run_control.run_commands import cancel_run
 from fedbus.agents.runtime.run_control.run_lookup import RunStartLostError, end_of, events_so_far, find_run, is_deleted
 from fedbus.agents.runtime.run_control.site_lookup import site_states
+from fedbus.bus.broker.erasure import check_erasable
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.client import Bus
-from fedbus.bus.eraser import Eraser
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import stored_events
+from fedbus.bus.objects.eraser import Eraser
 from fedbus.bus.schemas.subjects import EVENT_STREAM, filter_of
-from fedbus.bus.stream.erasure import check_erasable
+from fedbus.bus.stream.dead_letters import erase_dead_letters
 
 SHUT_OUT_S = 2 * POLL_S
 """Seconds after a revocation in which a gateway can still accept the site's messages."""
@@ -79,6 +80,7 @@ async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
     strays = Strays(bus.objects, now, in_use, has_open_runs=bool(await open_runs(bus)))
     await strays.erase(without_event, eraser)
     await eraser.erase()
+    await erase_dead_letters(bus.connection)
     return Erased(eraser.erased_events, eraser.erased_objects, await _is_replicated(bus), strays.postponed)
 
 
@@ -122,6 +124,7 @@ async def delete_run(bus: Bus, run: str, progress: Progress) -> Erased:
     eraser = await _eraser(bus, f"the run {run} was deleted", progress)
     await eraser.survey()
     await eraser.erase()
+    await erase_dead_letters(bus.connection)
     return Erased(eraser.erased_events, eraser.erased_objects, await _is_replicated(bus))
 
 
@@ -132,4 +135,4 @@ async def _is_replicated(bus: Bus) -> bool:
 
 async def _eraser(bus: Bus, reason: str, progress: Progress) -> Eraser:
     removals = await events_so_far(bus, "*", SiteWithdrawn, RunDeleted)
-    return Eraser(bus, Fates(stored.event.data for stored in removals).of, reason, progress)
+    return Eraser(bus.objects, Fates(stored.event.data for stored in removals).of, reason, progress)

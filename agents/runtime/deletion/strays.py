@@ -12,11 +12,9 @@ from datetime import datetime, timedelta
 
 from fedbus.agents.core.schemas.events import AGGREGATOR, EVALUATOR
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
-from fedbus.bus.eraser import Eraser
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE
-from fedbus.bus.objects.bucket import ObjectEntry
-from fedbus.bus.objects.reader import ref_of
+from fedbus.bus.objects.eraser import Eraser, Stray
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.bus.schemas.values import Ref
@@ -44,14 +42,13 @@ class Strays:
     has_open_runs: bool
     postponed: int = 0
 
-    async def erase(self, entries: Iterable[ObjectEntry], eraser: Eraser) -> None:
+    async def erase(self, strays: Iterable[Stray], eraser: Eraser) -> None:
         """Erase those of these objects that can be from a site, and such uploads that belong to no object."""
-        for entry in entries:
-            ref = ref_of(entry.meta)
+        for ref, upload, stored_at in strays:
             if ref.sha256 in self.summaries_in_use:
                 continue
-            if await self._is_summary(ref) or self._is_due(entry.meta.nuid, entry.stored_at):
-                await eraser.erase_object(entry)
+            if await self._is_summary(ref) or self._is_due(upload, stored_at):
+                await eraser.erase_object(ref.sha256)
         for upload, stored_at in await self.objects.bucket.orphans():
             if self._is_due(upload, stored_at):
                 await self.objects.bucket.delete_upload(upload, eraser.reason, erase=True)

@@ -45,6 +45,7 @@ from fedbus.agents.tools.analysis.replay.rounds import (
     state_digest,
 )
 from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay
+from fedbus.bus.broker.erasure import erased_sequences
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects, stored_events
@@ -55,7 +56,6 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.bus.schemas.values import Ref
-from fedbus.bus.stream.erasure import erased_sequences
 
 D = TypeVar("D", bound=BaseModel)
 _FACTS: dict[type[Payload], tuple[tuple[str, Callable[[Any], object], str], ...]] = {

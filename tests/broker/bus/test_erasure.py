@@ -13,14 +13,15 @@ import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.bus.broker.erasure import ErasureRefusedError, check_erasable
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
-from fedbus.bus.eraser import Eraser, Fate
 from fedbus.bus.interface import JSON_TYPE, stored_events
+from fedbus.bus.objects.eraser import Eraser, Fate
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS
 from fedbus.bus.schemas.values import Ref
-from fedbus.bus.stream.erasure import ErasureRefusedError, check_erasable
+from fedbus.bus.stream.dead_letters import erase_dead_letters
 
 
 @contextlib.asynccontextmanager
@@ -44,9 +45,10 @@ def fate_of(subject: str, _: Payload | None) -> Fate:
 
 
 async def erase(bus: Bus, progress: Callable[[int], object] = lambda _: None) -> None:
-    eraser = Eraser(bus, fate_of, "test", progress)
+    eraser = Eraser(bus.objects, fate_of, "test", progress)
     await eraser.survey()
     await eraser.erase()
+    await erase_dead_letters(bus.connection)
 
 
 async def test_an_erasure_that_is_interrupted_at_each_step_keeps_only_what_others_need(tmp_path: Path) -> None:

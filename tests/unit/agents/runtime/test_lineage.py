@@ -14,8 +14,8 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.deletion.fates import Fates
 from fedbus.agents.runtime.run_control.lineage import Lineage
 from fedbus.agents.tools.cli.deletion import how_to_repeat
-from fedbus.bus.eraser import Fate
 from fedbus.bus.interface import reference_to
+from fedbus.bus.objects.eraser import Fate
 from fedbus.bus.schemas.payload import Payload
 
 

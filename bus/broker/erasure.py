@@ -8,17 +8,16 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 
 from nats.js.errors import APIError
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.direct_get import REPLY_HEADER, DirectMessage, read_at_leader, read_stored, stream_state
-from fedbus.bus.broker.topology import DELETION_STREAM, DLQ_STREAM
+from fedbus.bus.broker.direct_get import REPLY_HEADER, read_at_leader, stream_state
+from fedbus.bus.broker.topology import DELETION_STREAM
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.subjects import EVENT_STREAM, deletion_subject, parse_dlq_subject
-from fedbus.bus.stream.dead_letters import SEQUENCE, int_header
+from fedbus.bus.schemas.subjects import EVENT_STREAM, deletion_subject
 
 NOTES = deletion_subject("events")
 """Subject of the notes. Each lists the sequences of events, and is written before these are erased."""
@@ -58,34 +57,19 @@ async def erase_message(connection: BrokerConnection, stream: str, sequence: int
 
 
 async def erase_events(connection: BrokerConnection, sequences: Sequence[int], on_erased: Callable[[], object]) -> None:
-    """Erase events with their dead letters. End with an empty note, after which gateways drop their copies."""
+    """Erase events. End with an empty note, after which gateways drop their copies."""
     for start in range(0, len(sequences), EVENTS_PER_NOTE):
         await _write_note(connection, sequences[start : start + EVENTS_PER_NOTE])
     # An event can explain later ones, so it goes after them.
     for sequence in reversed(sequences):
         await erase_message(connection, EVENT_STREAM, sequence)
         on_erased()
-    await _erase_dead_letters(connection, await erased_sequences(connection))
     await _write_note(connection, ())
 
 
 async def _write_note(connection: BrokerConnection, sequences: Sequence[int]) -> None:
     note = json.dumps(list(sequences)).encode()
     await connection.persist(lambda: connection.js.publish(NOTES, note, stream=DELETION_STREAM))
-
-
-async def _erase_dead_letters(connection: BrokerConnection, events: Collection[int]) -> None:
-    letters = [
-        letter.sequence async for letter in read_stored(connection, DLQ_STREAM, ">") if _event_of(letter) in events
-    ]
-    for sequence in letters:
-        await erase_message(connection, DLQ_STREAM, sequence)
-
-
-def _event_of(letter: DirectMessage) -> int:
-    """Return the sequence of the event that a dead letter copies, or 0. An advisory of the broker copies none."""
-    subject = parse_dlq_subject(letter.subject)
-    return subject.sequence if subject else int_header(letter.headers, SEQUENCE)
 
 
 async def count_notes(connection: BrokerConnection) -> int:

@@ -9,19 +9,21 @@ from __future__ import annotations
 import contextlib
 from collections import defaultdict
 from collections.abc import Callable
+from datetime import datetime
 from enum import Enum, auto
+from typing import NamedTuple
 
 from fedbus.bus.broker.direct_get import read_stored
-from fedbus.bus.client import Bus
+from fedbus.bus.broker.erasure import erase_events
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.objects.bucket import ObjectEntry
 from fedbus.bus.objects.marking import OWN_NAME, MarkedObjects, digests_in, payload_in
 from fedbus.bus.objects.reader import ref_of
+from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.payload import Payload, references
 from fedbus.bus.schemas.subjects import EVENT_STREAM
-from fedbus.bus.schemas.values import RefWithin
-from fedbus.bus.stream.erasure import erase_events
+from fedbus.bus.schemas.values import Ref, RefWithin
 
 
 class Fate(Enum):
@@ -30,6 +32,14 @@ class Fate(Enum):
     KEPT = auto()
     RELEASED = auto()
     ERASED = auto()
+
+
+class Stray(NamedTuple):
+    """An object that no event names."""
+
+    ref: Ref
+    upload: str
+    stored_at: datetime
 
 
 class Eraser:
@@ -42,15 +52,20 @@ class Eraser:
     """
 
     def __init__(
-        self, bus: Bus, fate_of: Callable[[str, Payload | None], Fate], reason: str, progress: Callable[[int], object]
+        self,
+        objects: ObjectStore,
+        fate_of: Callable[[str, Payload | None], Fate],
+        reason: str,
+        progress: Callable[[int], object],
     ) -> None:
-        self._bus = bus
+        self._objects = objects
+        self._connection = objects.bucket.connection
         self._fate_of = fate_of
         self._progress = progress
         self._entries: dict[str, ObjectEntry] = {}
         self._is_json: dict[str, bool] = {}
-        self._needed = MarkedObjects(bus.objects, self._is_json)
-        self._released = MarkedObjects(bus.objects, self._is_json)
+        self._needed = MarkedObjects(objects, self._is_json)
+        self._released = MarkedObjects(objects, self._is_json)
         self._needed_parts = defaultdict[str, set[RefWithin]](set)
         """By the digest of the object that they share, possibly with parts that have to go."""
         self._sequences: list[int] = []
@@ -58,28 +73,29 @@ class Eraser:
         self.reason = reason
         self.erased_events = self.erased_objects = 0
 
-    async def survey(self) -> list[ObjectEntry]:
+    async def survey(self) -> list[Stray]:
         """Read what the broker has, and return the objects that no event names."""
-        for entry in await self._bus.objects.bucket.entries():
+        for entry in await self._objects.bucket.entries():
             if OWN_NAME.fullmatch(entry.meta.name):
                 ref = ref_of(entry.meta)
                 self._entries[ref.sha256] = entry
                 self._is_json[ref.sha256] = ref.media_type == JSON_TYPE
         await self._read_new_events()
         named = {*self._needed.digests, *self._released.digests, *self._needed_parts}
-        return [entry for digest, entry in self._entries.items() if digest not in named]
+        unnamed = [entry for digest, entry in self._entries.items() if digest not in named]
+        return [Stray(ref_of(entry.meta), entry.meta.nuid, entry.stored_at) for entry in unnamed]
 
     async def erase(self) -> None:
         """Erase the events, and the objects that only erased and released events name."""
         for digest in reversed(list(self._released.digests)):
             if digest in self._entries and digest not in self._needed.digests:
-                await self.erase_object(self._entries[digest])
-        await erase_events(self._bus.connection, self._sequences, self._count_event)
+                await self.erase_object(digest)
+        await erase_events(self._connection, self._sequences, self._count_event)
 
-    async def erase_object(self, entry: ObjectEntry) -> None:
+    async def erase_object(self, digest: str) -> None:
         """Erase an object, unless a new event needs it or it was put again. Store its needed parts on their own."""
         await self._read_new_events()
-        objects, digest = self._bus.objects, ref_of(entry.meta).sha256
+        objects, entry = self._objects, self._entries[digest]
         if digest in self._needed.digests:
             return
         for part in self._needed_parts.get(digest, ()):
@@ -93,7 +109,7 @@ class Eraser:
         self._progress(self.erased_objects + self.erased_events)
 
     async def _read_new_events(self) -> None:
-        stored = read_stored(self._bus.connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
+        stored = read_stored(self._connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
                 digests, data = digests_in(message.data), payload_in(message.data)
