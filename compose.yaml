@@ -208,7 +208,7 @@ services:
     environment:
       <<: [*operator, *gateway]
 
-  # `docker compose run --rm gc` deletes what nothing leads to any more; nobody else's login may.
+  # `docker compose run --rm gc` deletes what nothing leads to any more; no agent's login may.
   gc:
     <<: *cli
     profiles: ["cli"]

@@ -296,7 +296,10 @@ def routes() -> Iterator[tuple[str, str]]:
         """Return an endpoint that only records its role. It replaces the gateway's check of tokens."""
         return MagicMock(role=f"`{role}`{', also for one run' * one_run}")
 
-    driver = MagicMock(settings=GatewaySettings(static_dir=Path()), access=SimpleNamespace(guard=guard))
+    driver = MagicMock(
+        settings=GatewaySettings(static_dir=Path()),
+        access=SimpleNamespace(guard=guard, table=SimpleNamespace(sites=lambda _: {})),
+    )
 
     async def start() -> None:
         async with web.application(driver, asyncio.Event(), with_dashboard):

@@ -112,16 +112,16 @@ async def _parts(*parts: bytes) -> AsyncIterator[bytes]:
         yield part
 
 
-async def test_only_the_collector_deletes_objects(guarded: EmbeddedServer) -> None:
+async def test_the_collector_deletes_objects_and_an_agent_cannot(guarded: EmbeddedServer) -> None:
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(asyncio.timeout(30))
-        operator, collector = [
+        operator, agent, collector = [
             await stack.enter_async_context(Bus.connect(guarded.settings_for(role), name=role, wait_s=10))
-            for role in (OPERATOR, GC)
+            for role in (OPERATOR, "gateway", GC)
         ]
         ref = await operator.objects.put(b"to be collected")
         with pytest.raises(PermissionDeniedError):
-            async with contextlib.aclosing(operator.delete_expired_objects(0)) as expired:
+            async with contextlib.aclosing(agent.delete_expired_objects(0)) as expired:
                 await anext(expired)
         assert await operator.objects.get(ref) == b"to be collected"
         async with contextlib.aclosing(collector.delete_expired_objects(0)) as expired:
