@@ -28,6 +28,7 @@ SETTLE_S = 2.0
 """Seconds without a change after which files count as completely written."""
 MID_LINE_SETTLE_S = 60.0
 """The same for a table that now ends within a line. Its writer has probably stalled."""
+_LOGS = (SENT_LOG, ".log", "nohup.out")
 _LINE_FORMATS = (".csv", ".tsv", ".jsonl")
 log = logging.getLogger(__name__)
 
@@ -171,8 +172,9 @@ class DataWatch:
             yield path
         for parent, folders, names in os.walk(path, followlinks=True):
             folders[:] = [name for name in folders if not name.startswith(".")]
-            kept = [name for name in names if not name.startswith(".") and name != SENT_LOG]
-            yield from (Path(parent, name) for name in kept if not name.endswith((".log", ".out")))
+            for name in names:
+                if not (name.startswith(".") or name.endswith(_LOGS)):
+                    yield Path(parent, name)
 
     def _ends_mid_line(self) -> bool:
         for path in self._paths:

@@ -193,9 +193,13 @@ class StudyBook:
 
     def decide(self, request: Request, *, approves: bool) -> None:
         """Record the decision of the person who runs this process."""
-        by = _operator()
-        write_note(self.folder, "approved" if approves else "refused", study=request.name, by=by, digest=request.digest)
-        self.save(request.name, Decision(identity=request.identity, approves=approves, by=by))
+        decision = Decision(identity=request.identity, approves=approves, by=_operator())
+        # In this order, the log has no message before its approval, and none after a refusal.
+        if approves:
+            write_note(self.folder, "approved", study=request.name, by=decision.by, digest=request.digest)
+        self.save(request.name, decision)
+        if not approves:
+            write_note(self.folder, "refused", study=request.name, by=decision.by, digest=request.digest)
 
     def load(self, name: str, kind: type[M]) -> M | None:
         """Return the record of one kind under a name, if there is one."""

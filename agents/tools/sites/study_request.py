@@ -121,13 +121,17 @@ def _sent_lines(terms: SiteTerms, run: SiteRun | None) -> Iterator[str]:
     yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
     if config.fit:
         update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
+    elif config.strategy == SCAFFOLD:
+        update = "the change of all trained parameters, and its control variate"
     else:
-        update = "the change of all trained parameters" + ", and its control variate" * (config.strategy == SCAFFOLD)
+        update = "the change of all trained parameters"
     yield f"sends up to {count_of(config.rounds, 'time')}: {update}"
     if terms.setup.keeps_scores:
         yield "scores: stay at the site"
         return
-    scores = "losses, counts and histograms" + ", or the means that your code returns" * bool(config.code_digest)
+    scores = "losses, counts and histograms"
+    if config.code_digest:
+        scores += ", or the means that your code returns"
     alone = "" if config.skip_alone else ", also for a model that it trains alone"
     yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
     if config.fit:

@@ -195,6 +195,8 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       if (user !== undefined) joinUser(user, event.data);
       break;
     }
+    case 'fedbus.run.deleted':
+      break;
     case 'fedbus.site.withdrawn':
       view.real_users.get(event.data.user)!.withdrawn = true;
       break;
