@@ -207,6 +207,9 @@ services:
     networks: ["bus", "page"]
     environment:
       <<: [*operator, *gateway]
+    # The notes of what to repeat after a restore. Leave this volume out of a restore.
+    tmpfs: ["/tmp"]
+    volumes: ["operator:/var/lib/fedbus"]
 
   # `docker compose run --rm gc` deletes what nothing leads to any more; no agent's login may.
   gc:
@@ -275,5 +278,6 @@ volumes:
   nats-3: {}
   labels: {}
   helper: {}
+  operator: {}
   spool: {}
   spool-2: {}

@@ -63,8 +63,8 @@ class ObjectPaths:
     """The endpoint ``GET /objects/<sha256>``.
 
     Objects that clients may not read, such as held-out examples, get the same response as missing objects. For a token
-    for one run or of a site, these are also all objects that ``ObjectsByRun`` does not list. So it is for
-    researchers, who also get the summaries of the sites.
+    for one run or of a site, these are also all objects that ``ObjectsByRun`` does not list. A researcher
+    gets the listed objects of their own runs, and the summaries of the sites.
     """
 
     def __init__(self, driver: CoreDriver, presence: SitePresence) -> None:
@@ -118,9 +118,10 @@ class ObjectPaths:
         await self._driver.access_log.read_object(grant, sha256)
 
     async def _is_for_researcher(self, sha256: str, researcher: str) -> bool:
-        offering = (it for it in self._presence.states() if it.state != "revoked" and it.withheld != "declined")
-        if any(it.summary and it.summary.sha256 == sha256 for it in offering):
-            return True
+        for site in self._presence.states():
+            is_offered = site.state != "revoked" and site.withheld != "declined"
+            if is_offered and site.summary and site.summary.sha256 == sha256:
+                return True
         await self._driver.wait_for_recall()
         async with asyncio.timeout(LAG_S):
             for run in reversed(self._driver.runs.of_researcher(researcher)):

@@ -80,7 +80,7 @@ class ObjectsByRun:
         return index.has(sha256, site)
 
     async def shares(self, run: str, sha256: str) -> bool:
-        """Return whether the object belongs to the run as a whole, and is no state of a user."""
+        """Return whether the object belongs to the run as a whole, and is not the state of a user."""
         return await self.has(run, sha256) and sha256 in self._indexes[run].digests
 
     async def _read(self, run: str, index: _Index) -> None:

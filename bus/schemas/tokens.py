@@ -148,7 +148,8 @@ def invited_sites(records: Iterable[TokenRecord], now: datetime) -> dict[str, bo
 
 def expired_sites(records: Iterable[TokenRecord], now: datetime) -> set[str]:
     """Return the sites whose newest invitation has expired, and was not revoked."""
-    newest = {record.site: record for record in sorted(records, key=lambda record: record.created) if record.site}
+    oldest_first = sorted(records, key=lambda record: record.created)
+    newest = {record.site: record for record in oldest_first if record.site}
     return {site for site, record in newest.items() if record.ended(now) and not record.revoked}
 
 

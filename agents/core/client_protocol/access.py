@@ -120,7 +120,7 @@ class Grant:
 
     @property
     def person(self) -> str:
-        """Who acts with the token, for events and the audit trail."""
+        """The name of the token's user, for events and the audit trail."""
         unnamed = f"the {self.role} token {self.token_id}" if self.token_id else f"the {self.name} token"
         return self.researcher or self.helper or self.site or unnamed
 

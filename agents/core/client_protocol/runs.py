@@ -293,7 +293,7 @@ class Runs:
             self._classes.setdefault(started.run, (dataset.classes[:LISTED_CLASSES], len(dataset.classes)))
 
     def replace_summary(self, run: str, events: Iterable[Stored]) -> None:
-        """Summarise a finished run anew, because some of its scores may be erased."""
+        """Summarise a finished run again, because some of its scores may be erased."""
         self._summaries[run] = summary = RunSummary()
         for stored in events:
             summary.fold(stored)
@@ -353,7 +353,8 @@ class Runs:
 
     def of_researcher(self, researcher: str) -> tuple[str, ...]:
         """Return the runs that a researcher has started, open or finished."""
-        return tuple(run for run, owner in self._owners.items() if owner == researcher and run not in self._deleted)
+        own = (run for run, owner in self._owners.items() if owner == researcher)
+        return tuple(run for run in own if run not in self._deleted)
 
     def is_for(self, site: str | None, run: str) -> bool:
         """Return whether a run can have tasks for this site, or with None for other clients. An unread one can."""

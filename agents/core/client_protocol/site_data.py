@@ -10,7 +10,7 @@ from fedbus.bus.schemas.payload import Payload, references
 
 
 class SiteData(NamedTuple):
-    """Something that a site has sent. ``kind`` says what, in words."""
+    """One kind of data of a site, such as its scores in a run."""
 
     site: str
     run: str | None
@@ -37,7 +37,7 @@ class SiteDataIndex:
                     self._objects[digest].add(SiteData(data.user, data.run, kind))
 
     def in_event(self, data: Payload) -> list[SiteData]:
-        """Return what an event itself tells about a site. That of an update has only counts and a norm."""
+        """Return the data of a site in an event. The event of an update has only counts and a norm."""
         if not isinstance(data, UserJoined | UpdateSubmitted | UserEvaluated):
             return []
         if data.user not in self.sites_of.get(data.run, ()):

@@ -30,7 +30,7 @@ from fedbus.bus.memory.bus import pattern_of
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload, references
-from fedbus.bus.schemas.subjects import event_subject
+from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.bus.schemas.values import Ref
 
 M = TypeVar("M", bound=BaseModel)
@@ -149,7 +149,9 @@ class GatewayBus:
             async with http_client(address) as http:
                 yield GatewayBus(http)
         except RequestRefusedError as error:
-            hint = "ask the coordinator: fedbus token create --role research --name NAME" * error.concerns_token
+            hint = (
+                "ask the coordinator: fedbus token create --role research --name NAME" if error.concerns_token else ""
+            )
             reason = _REFUSAL.fullmatch(error.message)
             raise NotForResearchersError(reason[1] if reason else error.message, hint=hint) from None
 
@@ -211,7 +213,7 @@ class GatewayBus:
 
     async def last_sequence(self) -> int:
         """Return the sequence of the researcher's newest event, or 0."""
-        newest = await self.newest("ev.*.>")
+        newest = await self.newest(EVENTS)
         return newest.sequence if newest else 0
 
     def follow(
@@ -249,7 +251,8 @@ class GatewayBus:
         for run in runs:
             await self._catch_up(run)
         pattern = pattern_of(filters)
-        events = sorted((it for run in runs for it in self._events[run].values()), key=lambda it: it.sequence)
+        events = [it for run in runs for it in self._events[run].values()]
+        events.sort(key=lambda it: it.sequence)
         return [it for it in events if pattern.fullmatch(event_subject(it.event.data))]
 
     async def _catch_up(self, run: str) -> None:

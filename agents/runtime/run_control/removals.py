@@ -57,7 +57,10 @@ async def restore_warning(bus: Bus) -> str:
     if not (removals := _noted()):
         return ""
     tokens = {record.id: record for record in await bus.tokens.all()}
-    undone = {command: it.entry for it in removals if (command := await _to_repeat(bus, it, tokens))}
+    undone: dict[str, AuditEntry] = {}
+    for removal in removals:
+        if command := await _to_repeat(bus, removal, tokens):
+            undone.setdefault(command, removal.entry)
     if not undone:
         return ""
     lines = [f"  {command}    # first done {entry.time:%Y-%m-%d %H:%M} UTC" for command, entry in undone.items()]
