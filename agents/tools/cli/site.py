@@ -77,9 +77,11 @@ async def list_sites() -> None:
     async with reached("cli") as bus:
         await warn_of_restore(bus)
         states = await site_states(bus)
-    table = plain_table(("site", "state", "summary of its data", "studies"))
+    table = plain_table(("site", "state", "summary of its data", "studies", "privacy budget"))
     for each in states:
-        table.add_row(each.site, each.state_in_words, each.summary_in_words, each.studies_in_words)
+        table.add_row(
+            each.site, each.state_in_words, each.summary_in_words, each.studies_in_words, each.budget_in_words
+        )
     console.print(table if states else "no sites; invite some with: fedbus site invite NAME...")
 
 

@@ -37,6 +37,10 @@ async def schema(
             "is then the time.",
         ),
     ] = None,
+    classes: Annotated[
+        str,
+        typer.Option("--classes", metavar="NAMES", help="The label's classes, if noise hides them in the summaries."),
+    ] = "",
     sites: Annotated[
         list[str] | None,
         typer.Option("--sites", metavar="NAMES", help="Only these sites, with commas between them. Default: all."),
@@ -45,10 +49,13 @@ async def schema(
 ) -> None:
     """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
     # Imported here, because the other commands of sites need no reader of files.
+    from fedbus.agents.runtime.run_control.site_budgets import SiteBudgets
     from fedbus.agents.tools.sites.site_data import merged_schema
     from fedbus.data.sites.merged_label import REPAIR
     from fedbus.data.sites.schema_files import read_schema
 
+    if classes and event:
+        raise typer.BadParameter("with --event, the label is a time and has no --classes")
     check_output(out, r'\{.*"(columns|classes)":')
     async with reached("cli") as bus:
         states = [each for each in await site_states(bus) if each.state != "revoked"]
@@ -57,8 +64,10 @@ async def schema(
             states = [each for each in states if each.site in sites]
         offering = [each for each in states if each.withheld != "declined"]
         summaries = {each.site: await bus.objects.get(each.summary) for each in offering if each.summary}
+        budgets = await SiteBudgets.of(states, bus.objects) if any(each.budget for each in states) else None
     _print_withheld(states)
-    content, conflicts = merged_schema(summaries, label, event)
+    class_names = [name.strip() for name in classes.split(",")] if classes else []
+    content, conflicts = merged_schema(summaries, label, event, class_names)
     if silent := [each.site for each in states if each.site not in summaries]:
         conflicts.insert(0, f"no summary has come from {listed(silent, 20)}, so the schema may not fit there")
     out.parent.mkdir(parents=True, exist_ok=True)
@@ -78,6 +87,8 @@ async def schema(
     start = f"fedbus run start --name NAME --sites {names} --like {out}{model} --start-round"
     if dataset.table and not event:
         lines.append("--model additive predicts; --model linear gives coefficients with intervals and p-values")
+    if budgets:
+        lines += budgets.advice(dataset)
     if conflicts:
         lines += [f"to settle a conflict: {REPAIR}", f"next, if the conflicts are harmless: {start}"]
     else:
