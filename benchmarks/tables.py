@@ -191,6 +191,13 @@ def _predict(fitted: Any, values: Array, dataset: DatasetManifest) -> Array:
     return probabilities
 
 
+def scores_alone(trainings: Sequence[Rows], held_out: Rows, dataset: DatasetManifest) -> list[float]:
+    """Return the score of the better baseline at each site that has more than one label."""
+    can_learn = [rows for rows in trainings if len(np.unique(rows.labels)) > 1]
+    baselines: list[Callable[[Rows, Rows, DatasetManifest], float]] = [linear, boosting]
+    return [max(fit(rows, held_out, dataset) for fit in baselines) for rows in can_learn]
+
+
 def compare(folder: Path, label: str, rounds: int) -> dict[str, float]:
     """Return the score of each model for the table in a folder."""
     with tempfile.TemporaryDirectory() as work:
@@ -201,9 +208,7 @@ def compare(folder: Path, label: str, rounds: int) -> dict[str, float]:
         trainings = [parts[0] for parts in sites]
         pooled = Rows.joined(trainings)
         held_out = Rows.joined([part for parts in sites for part in parts[1:]])
-        can_learn = [rows for rows in trainings if len(np.unique(rows.labels)) > 1]
-        baselines: list[Callable[[Rows, Rows, DatasetManifest], float]] = [linear, boosting]
-        alone = [max(fit(rows, held_out, dataset) for fit in baselines) for rows in can_learn]
+        alone = scores_alone(trainings, held_out, dataset)
         from_sums, round_trips = additive(schema, files, held_out)
         return {
             "additive": from_sums,

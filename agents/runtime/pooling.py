@@ -60,8 +60,8 @@ async def pooled_evaluation(
 
 
 def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:
-    """Return whether own code may need a training before it has scores. Its rounds then have an empty base score."""
-    return any(event.problem in ("code_failed", "no_evaluate") for event in of_base)
+    """Return whether a user scores only trained models. The rounds then have an empty base score."""
+    return any(event.problem in ("code_failed", "no_evaluate", "last_only") for event in of_base)
 
 
 def evaluation_of_means(

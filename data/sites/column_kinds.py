@@ -18,6 +18,7 @@ from fedbus.data.tables.content import (
     is_row_number,
     may_be_id,
 )
+from fedbus.data.tables.table import Cells
 
 _PERSONAL_NAME = re.compile(r"(?i)(first|last|sur|full|family|given)?[\W_]*name|e-?mail|mrn|ssn")
 _COUNTER_NAME = re.compile(
@@ -30,6 +31,8 @@ _MOSTLY_DISTINCT = 0.9
 """Share of distinct values in a column of ids. The rest allows for a few rows that were entered twice."""
 _MANY_NEIGHBOURS = 20
 """Measurements with this many pairs of neighbouring values have about ten repeats, and none once in 20,000 columns."""
+ANY_WORD = Content("words", np.empty(0), Cells(["word"], np.zeros(1, np.int64)))
+"""Stands for a column of words whose cells are gone, or must not count. Only its name can then show that it has ids."""
 
 
 def is_free_text(name: str, content: Content) -> bool:
@@ -40,6 +43,11 @@ def is_free_text(name: str, content: Content) -> bool:
 def is_id_column(name: str, contents: Contents) -> bool:
     """Return whether a column of a table names persons or things, or numbers its rows."""
     return name in contents.table.nameless or has_ids(name, contents[name])
+
+
+def has_id_name(name: str) -> bool:
+    """Return whether a name shows by itself that its column has ids."""
+    return has_ids(name, ANY_WORD)
 
 
 def has_ids(name: str, content: Content) -> bool:

@@ -49,7 +49,8 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
     if not 2 <= len(owners) <= MAX_CLASSES:
         raise PreparationError(
             f"the sites name {len(owners):,} of the classes in {name}, and a model needs 2 to {MAX_CLASSES:,}",
-            hint="choose another --label; a site names no ids, and only classes with at least --min-count examples",
+            hint="choose another --label; a site names no ids, and only classes with at least --min-count examples. If "
+            "noise hides them, name them with --classes",
         )
     _report_classes(columns, owners, conflict)
     return ClassLabel(name=name, classes=sorted_names(owners))

@@ -6,6 +6,8 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from statistics import median_low, mode
 
+from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
+from fedbus.data.class_names import lookup_key
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.image_format import ImageFormat, as_size
@@ -13,28 +15,33 @@ from fedbus.data.preparing.options import DEFAULT_TOKENS
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.merged_columns import FREE_TEXT, Input, merge_column, scaling_of
 from fedbus.data.sites.merged_label import check_events, merge_label, merge_times
+from fedbus.data.sites.noisy_merging import with_estimates
 from fedbus.data.sites.summary import ColumnSummary, Summary
-from fedbus.data.sites.sums import BySite, by_value
+from fedbus.data.sites.sums import BySite, by_value, sites_by_value
 from fedbus.data.tables.label import usual_label
-from fedbus.data.tables.schema import ClassLabel, LeftOutColumn, SchemaFile
+from fedbus.data.tables.schema import ClassLabel, LeftOutColumn, QuantityLabel, SchemaFile
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tokens import BYTES
-from fedbus.data.wording import Note, listed
+from fedbus.data.wording import Note, listed, quoted
 
 
 def merge(
-    summaries: Mapping[str, Summary], label: str | None, conflict: Note, event: str | None = None
+    summaries: Mapping[str, Summary],
+    label: str | None,
+    conflict: Note,
+    event: str | None = None,
+    classes: Sequence[str] = (),
 ) -> SchemaFile | ExampleSchema:
     """Return the schema for the kind of data that most sites have. Raise PreparationError if they allow none.
 
-    With ``event``, the label is a survival time.
+    With ``event``, the label is a survival time. With ``classes``, it has these, whatever the summaries show.
     """
     kind = mode(summary.data for summary in summaries.values())
     sites = {site: summary for site, summary in summaries.items() if summary.data == kind}
     if len(sites) < len(summaries):
         kinds = by_value({site: summary.data.replace("table", "rows") for site, summary in summaries.items()})
         conflict(f"the data differ: {kinds}; the schema fits only {listed(sites)}")
-    columns = _columns_by_name(sites)
+    columns = {name: with_estimates(by_site) for name, by_site in _columns_by_name(sites).items()}
     label = label or usual_label(columns)
     if label is None and (kind == "running text" or [*columns] == [TEXT_COLUMN]):
         return ExampleSchema(kind="windows", tokens=DEFAULT_TOKENS, classes=BYTES)
@@ -44,7 +51,10 @@ def merge(
     lacking = [site for site in sites if site not in label_columns]
     if lacking:
         conflict(f"the label {label} is missing at {listed(lacking)}, which cannot take part")
-    if event is None:
+    predicted: ClassLabel | QuantityLabel
+    if classes:
+        predicted = _given_classes(label, classes, label_columns, conflict)
+    elif event is None:
         predicted = merge_label(label, label_columns, conflict)
     else:
         event = _event_among(columns, event, label)
@@ -73,6 +83,20 @@ def merge(
         return ExampleSchema(kind="texts", tokens=tokens, text=text, label=label, classes=predicted.classes)
     why = "".join(f"; {column.name}: {column.reason}" for column in left_out[:5])
     raise PreparationError(f"the sites have no input column in common{why}", hint="use the same columns at all sites")
+
+
+def _given_classes(name: str, classes: Sequence[str], columns: BySite, conflict: Note) -> ClassLabel:
+    """Return a label with the classes that the coordinator has named, and report those that only the sites name."""
+    are_valid = all(0 < len(word) <= MAX_CLASS_NAME for word in classes)
+    if not (are_valid and 2 <= len({*classes}) == len(classes) <= MAX_CLASSES):
+        raise PreparationError(
+            f"--classes takes 2 to {MAX_CLASSES:,} different names of up to {MAX_CLASS_NAME} characters",
+            hint="write them with commas between them, as in --classes no,yes",
+        )
+    known = {*map(lookup_key, classes)}
+    if others := [word for word in sites_by_value(columns, lookup_key) if lookup_key(word) not in known]:
+        conflict(f"--classes lacks {listed(map(quoted, others))}, which the summaries name")
+    return ClassLabel(name=name, classes=tuple(classes))
 
 
 def _columns_by_name(sites: Mapping[str, Summary]) -> dict[str, BySite]:

@@ -34,6 +34,7 @@ FEW_VALUES = 20
 _MAX_NAME = 200
 """Most characters in the name of a column, or in a unit."""
 Count = Annotated[int, Field(ge=0, le=10**12)]
+NoisyCount = Annotated[int, Field(ge=-(10**12), le=10**12)]
 Sum = Annotated[float, Field(ge=-1e90, le=1e90)]
 Tokens = Annotated[int, Field(ge=1, le=65_536)]
 
@@ -49,7 +50,8 @@ class Sums(Frozen):
 class ColumnSummary(Frozen):
     """A column. `count` cells are filled, and `sums` has an entry for each number in a cell.
 
-    `frequent` has the rows of each frequent value, or is None if the values are no categories.
+    `frequent` has the rows of each frequent value, or is None if the values are no categories. A summary with noise
+    has no sums. Its numbers have `magnitudes`, and `noise` is the standard deviation in each count of the column.
     """
 
     name: Annotated[str, Field(max_length=_MAX_NAME)]
@@ -60,6 +62,8 @@ class ColumnSummary(Frozen):
     sums: Annotated[tuple[Sums, ...], FailFast()] = ()
     frequent: dict[ClassName, Count] | None = None
     usual_length: Tokens | None = None
+    noise: Annotated[float, Field(ge=0, le=10**12)] = 0
+    magnitudes: Annotated[tuple[NoisyCount, ...], FailFast()] = ()
 
 
 class Summary(Frozen):
@@ -92,7 +96,7 @@ def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ())
 
 
 def _table_fields(contents: Contents, rows: Rows, min_count: int, allowed: Collection[str]) -> dict[str, Any]:
-    _check_header(contents.table)
+    check_header(contents.table)
     columns = []
     for name in contents:
         if is_id_column(name, contents) and name not in allowed:
@@ -119,7 +123,7 @@ def _example_fields(data: list[ImageSource] | Examples, rows: Rows, min_count: i
     return {"data": "running text" if form == "tokens" else "prepared table"}
 
 
-def _check_header(table: Table) -> None:
+def check_header(table: Table) -> None:
     """Refuse a header in which many names look like cells. One odd cell can make a reader take a row for a header."""
     numbers = numbers_in([*table.columns], ".")
     steps = np.diff(numbers[~np.isnan(numbers)])

@@ -294,10 +294,11 @@ def _time_format(text: str) -> str | None:
 
 def has_unit(text: str) -> bool:
     """Return whether a text is a number with a unit."""
-    return _unit_of(text) != ""
+    return unit_of(text) != ""
 
 
-def _unit_of(text: str) -> str:
+def unit_of(text: str) -> str:
+    """Return the unit of an amount, or an empty text."""
     match = _AMOUNT.fullmatch(text)
     # A number has its unit either before or behind it.
     return "" if match is None or bool(match["currency"]) == bool(match["unit"]) else match["currency"] or match["unit"]
@@ -309,7 +310,7 @@ def units_in(cells: Cells) -> tuple[str, ...]:
     for value in cells.values:
         if isinstance(value, str) and value.lower() in NONE:
             continue
-        units.add(_unit_of(value) if isinstance(value, str) else "")
+        units.add(unit_of(value) if isinstance(value, str) else "")
         if "" in units or len(units) > _MAX_UNITS:
             return ()
     return tuple(sorted(units))

@@ -21,6 +21,9 @@ _SMALL_SIZE = 96
 """Up to this size, eliminating one column at a time is faster than splitting a matrix."""
 _SMALLEST_PIVOT = 1e-10
 """Share of a column's square that the earlier columns must leave unexplained. Less is the rounding of the sums."""
+_SIGN_STEPS = 22
+_UNDECIDED = 3e-5
+"""After so many steps of ``positive_part``, an eigenvalue can still be this share of the matrix's norm below 0."""
 
 
 class SingularError(Exception):
@@ -107,3 +110,16 @@ def _eliminated(matrix: Floats, smallest_pivots: Floats, offset: int) -> Floats:
         changing = slice(index + 1, size + index + 1)
         both[index + 1 :, changing] -= both[index, index + 1 : size, None] * both[index, changing]
     return both[:, size:]
+
+
+def positive_part(symmetric: Floats) -> Floats:
+    """Return the matrix with nearly 0 in place of each negative eigenvalue. The result is positive semidefinite.
+
+    The iteration of Newton and Schulz finds the signs of the eigenvalues with products alone.
+    """
+    norm = math.sqrt(dot(symmetric, symmetric)) or 1.0
+    signs = symmetric / norm
+    for _ in range(_SIGN_STEPS):
+        signs = (3 * signs - product(signs, product(signs, signs))) / 2
+    positive = (symmetric + product(signs, symmetric)) / 2
+    return (positive + positive.T) / 2 + _UNDECIDED * norm * np.eye(len(symmetric))

@@ -19,7 +19,7 @@ _ROUNDING = 1e-9
 """A smaller variance, in squared spreads, comes from the rounding of the sums."""
 _FLAG_TOLERANCE = 1e-6
 """Prepared examples are standardised float32, so their 0 and 1 are only so exact."""
-_LONGEST_NAME = 200
+LONGEST_NAME = 200
 """Characters of a column or a level that a description keeps, because events contain it."""
 
 
@@ -161,9 +161,9 @@ class Description:
 
     def _lines(self, tally: Tally) -> Iterator[Characteristic]:
         variable = tally.variable
-        column = variable.name[:_LONGEST_NAME]
+        column = variable.name[:LONGEST_NAME]
         for index in tally.present_levels if variable.levels else ():
-            level = variable.levels[index][:_LONGEST_NAME]
+            level = variable.levels[index][:LONGEST_NAME]
             yield Characteristic(column=column, level=level, rows=round(tally.counts[index]))
         if tally.filled and not variable.levels:
             if tally.is_flag:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from decimal import Decimal
 from typing import Literal, NamedTuple
 
@@ -11,16 +11,26 @@ import numpy as np
 
 from fedbus.agents.core.fits.algebra import dot, quadratic
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
-from fedbus.agents.core.fits.description import Description, Tally
+from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.newton import Step
-from fedbus.agents.core.fits.study import MISSING, Variable
+from fedbus.agents.core.fits.study import MISSING, Study, Variable
 from fedbus.agents.core.schemas.fits import Effect
 
 _UPPER_QUANTILE = 0.975
 _NORMAL_QUANTILE = 1.959963984540054
 """The upper limit of a 95 % interval, as a probability and in standard errors."""
+
+
+class Estimates(NamedTuple):
+    """Coefficients in the unit of the label. ``freedom`` is that of Student's t, if they are not normal."""
+
+    coefficients: Floats
+    covariance: Floats
+    have_tests: bool
+    freedom: float | None = None
 
 
 class _Contrast(NamedTuple):
@@ -60,26 +70,34 @@ class _Student(_Normal):
 
 def effects_of(model: TableModel, description: Description, step: Step) -> Iterator[Effect]:
     """Yield the effects of a model after its last step, one output after the other."""
-    assert model.basis is not None
     label = model.study.label
     rows = description.totals.rows
     coefficients = model.vector
     covariance = step.covariance
-    distribution = _Normal()
+    freedom = None
     if family_of(model.study).is_least_squares:
         coefficients *= label.spread
         coefficients[0] += label.centre
         covariance = covariance * (step.residual_variance(rows) * label.spread * label.spread)
-        distribution = _Student(max(1.0, rows - step.freedom))
+        freedom = max(1.0, rows - step.freedom)
+    flags = {index for index, tally in enumerate(description.inputs) if tally.is_flag}
+    return effects_from(model, Estimates(coefficients, covariance, not model.smoothing, freedom), flags)
 
-    contrasts = list(_contrasts(model.basis, description))
+
+def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]) -> Iterator[Effect]:
+    """Yield the effects of a model's terms. ``flags`` are the indices of the inputs that are always 0 or 1."""
+    assert model.basis is not None
+    label = model.study.label
+    coefficients, covariance, have_tests, freedom = estimates
+    distribution = _Normal() if freedom is None else _Student(freedom)
+    contrasts = list(_contrasts(model.basis, model.study, flags))
     for output, outcome in enumerate(label.levels[1:] or [label.name]):
         for contrast in contrasts:
             columns = np.array(list(contrast.weights)) + output * model.basis.width
             weights = np.array(list(contrast.weights.values()))
             estimate = dot(weights, coefficients[columns])
             error = math.sqrt(max(0.0, quadratic(covariance[np.ix_(columns, columns)], weights)))
-            has_test = error > 0 and not model.smoothing
+            has_test = error > 0 and have_tests
             yield Effect(
                 kind=contrast.kind,
                 outcome=outcome,
@@ -96,18 +114,18 @@ def effects_of(model: TableModel, description: Description, step: Step) -> Itera
             )
 
 
-def _contrasts(basis: Basis, description: Description) -> Iterator[_Contrast]:
+def _contrasts(basis: Basis, study: Study, flags: Collection[int]) -> Iterator[_Contrast]:
     if basis.has_intercept:
         yield _intercept(basis)
     for term, span in basis.spans():
-        tally = description.inputs[term.input]
+        variable = study.inputs[term.input]
         match term:
             case Slope():
-                yield _of_slope(term, span.start, tally)
+                yield _of_slope(term, span.start, variable, is_flag=term.input in flags)
             case Levels():
-                yield from _of_levels(term, span.start, tally.variable)
+                yield from _of_levels(term, span.start, variable)
             case Curve():
-                yield from _of_curve(term, span.start, tally.variable)
+                yield from _of_curve(term, span.start, variable)
 
 
 def _intercept(basis: Basis) -> _Contrast:
@@ -124,10 +142,9 @@ def _intercept(basis: Basis) -> _Contrast:
     return _Contrast(weights, "intercept", Variable(name=""))
 
 
-def _of_slope(term: Slope, column: int, tally: Tally) -> _Contrast:
-    variable = tally.variable
+def _of_slope(term: Slope, column: int, variable: Variable, *, is_flag: bool) -> _Contrast:
     weights = {column: 1 / term.spread}
-    if tally.is_flag:
+    if is_flag:
         return _Contrast(weights, "level", variable, variable.text(1), variable.text(0))
     # A deviation from 0.32 to 3.2 gets the step 1.
     exponent = Decimal(term.spread * math.sqrt(10)).adjusted()

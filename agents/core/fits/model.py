@@ -11,6 +11,7 @@ from pydantic import Field, model_validator
 
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.noisy_state import NoisyState
 from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, FitName
 from fedbus.bus.schemas.values import Frozen
@@ -42,6 +43,7 @@ class TableModel(Frozen):
         smoothing: the weight of each penalty.
         refusals: the steps of this attempt that a site has refused.
         has_converged: whether the model is the result.
+        noisy: the state of a fit with noise. Only its last model has a basis.
     """
 
     version: Literal[1] = 1
@@ -57,10 +59,13 @@ class TableModel(Frozen):
     origin: Origin | None = None
     refusals: int = 0
     has_converged: bool = False
+    noisy: NoisyState | None = Field(default=None, exclude_if=lambda state: state is None)
 
     @model_validator(mode="after")
     def _fits_its_study(self) -> Self:
         """Refuse terms that a site's rules do not expect. Two curves over one input could differ in a single row."""
+        if self.noisy is not None:
+            self.noisy.check(self.study)
         if self.basis is None:
             return self
         if not 0 < len(self.coefficients) == self.basis.width * self.study.outputs:

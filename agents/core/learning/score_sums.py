@@ -100,12 +100,20 @@ class _Total:
         confusion, loss = [[0] * classes for _ in range(classes)], max(0.0, means["loss"])
         for (true, predicted), count in self._cells.items():
             confusion[true][predicted] = count
-        if means.keys() >= {LABEL, SQUARED_LABEL, MEAN_ERROR.key}:
-            variance = means[SQUARED_LABEL] - means[LABEL] ** 2
-            r2 = 1 - loss / variance if variance > 1e-12 else float(loss == 0)
-            return scores_of_counts(confusion, loss, Fit(r2, max(0.0, means[MEAN_ERROR.key])))
+        if fit := _fit_of(means):
+            return scores_of_counts(confusion, loss, fit)
         auc = [self._histograms.auc(label) for label in range(classes)] if self._histograms else ()
         return scores_of_counts(confusion, loss, auc=auc)
+
+
+def _fit_of(means: dict[str, float]) -> Fit | None:
+    """Return R² and the mean error, if these are the means of a quantity."""
+    if not means.keys() >= {"loss", LABEL, SQUARED_LABEL, MEAN_ERROR.key}:
+        return None
+    loss = max(0.0, means["loss"])
+    variance = means[SQUARED_LABEL] - means[LABEL] ** 2
+    r2 = 1 - loss / variance if variance > 1e-12 else float(loss == 0)
+    return Fit(r2, max(0.0, means[MEAN_ERROR.key]))
 
 
 def with_training(score: Score, training: Iterable[ScoreSums]) -> Score:
@@ -176,6 +184,8 @@ class PooledSums:
         if (scores := self._all.scores(self._classes)) is not None:
             return with_training(scores.score, self.training)
         means = self._all.means
+        if fit := _fit_of(means):
+            return with_training(fit.score(max(0.0, means["loss"])), self.training)
         known: dict[str, Any] = {
             name: means.pop(name)
             for name in CRITERIA

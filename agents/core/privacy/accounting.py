@@ -18,7 +18,7 @@ from __future__ import annotations
 import functools
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, DEFAULT_NOISE, OWN_HELPER, ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -77,7 +77,8 @@ def terms_of(config: RunConfig) -> Terms:
     if config.visitors is not None:
         rounds = min(config.rounds, VISITOR_ROUNDS)
         return _terms(config.protection, rounds, rounds, sensitivity=2)
-    return _terms(config.protection, config.rounds, _needed_participations(config))
+    terms = _terms(config.protection, config.rounds, _needed_participations(config))
+    return replace(terms, min_users=max(terms.min_users, config.noise_sharers))
 
 
 @functools.lru_cache(maxsize=256)

@@ -33,6 +33,11 @@ _DERIVED = ("training.augmentation", "training.batch_size")
 
 def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
     """Yield the reason and the remedy for each setting that would make a fit wrong, or would have no effect."""
+    if config.row_epsilon and not (config.fit and config.sites):
+        yield (
+            "`row_epsilon` is for the linear and the additive model at sites",
+            "add `sites` and `sources.model=additive`",
+        )
     if config.fit is None:
         return
     model = f"the {config.fit} model"

@@ -47,16 +47,18 @@ class FitSum(RoundSum):
     def solve(self, parent: Buffer, helper_sums: Sequence[Buffer]) -> AggregatedModel:
         """Return the next model. Raise FitFailedError if the fit fails, or UnusableSumError for wrong masks."""
         # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
+        from fedbus.agents.core.fits.noisy.fit import noisy_fit_of
         from fedbus.agents.core.fits.registry import fit_named
 
         assert self._config.fit is not None
+        fit = noisy_fit_of(self._config) or fit_named(self._config.fit)
         total = self._integers(helper_sums) / UNIT
         absent = sorted(set(self._config.sites) - self._state.counted.keys())
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
         try:
             with np.errstate(all="raise", under="ignore"):
-                solved = fit_named(self._config.fit).solve(total, bytes(parent), absent)
+                solved = fit.solve(total, bytes(parent), absent)
         except (ArithmeticError, LookupError, ValidationError, ValueError) as error:
             # Sums such as a negative count would otherwise stop the aggregator again at each retry.
             raise FitFailedError(f"{_NOT_FROM_ROWS} ({type(error).__name__})") from error

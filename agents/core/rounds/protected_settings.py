@@ -83,7 +83,7 @@ def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]
     if config.fit is None:
         return
     if spec.noise != 0 or spec.adaptive_clipping:
-        yield f"the {config.fit} model needs exact sums, so it cannot have noise or clipping", "use `masked`"
+        yield f"the {config.fit} model cannot have noise or clipping from helpers", "use `masked` or `row_epsilon`"
     if spec.max_participations:
         yield f"the {config.fit} model needs everybody in every round", "omit `protection.max_participations`"
 

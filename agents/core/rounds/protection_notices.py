@@ -109,10 +109,8 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     if config.sites or config.fit:
         owners = "sites" if config.sites else "users"
         if terms.epsilon is None and config.clip_norm == MAX_CLIP_NORM:
-            yield Notice(
-                f"Masked run: the server gets only sums of at least {terms.min_users} {owners} ({helpers}). They have "
-                "no noise, and can still reveal examples."
-            )
+            sums = f"Masked run: the server gets only sums of at least {terms.min_users} {owners} ({helpers})."
+            yield Notice(sums if config.row_epsilon else f"{sums} They have no noise, and can still reveal examples.")
             return
     yield Notice(
         f"Protected run: updates are clipped to the norm {norm}, and summed over at least {terms.min_users} users, "

@@ -28,6 +28,9 @@ MAX_FIT_ROUNDS = 1 + MAX_ATTEMPTS * MAX_STEPS
 """The setting ``rounds`` of a fit, which has ended by then. Its first round only describes the rows."""
 MAX_ROWS_DESCRIPTION_BYTES = 300_000
 """Largest description of its own rows that a site adds to an event, which has at most 320 KiB."""
+MIN_ROW_EPSILON = 0.1
+MAX_ROW_EPSILON = 100.0
+"""Limits of a privacy budget for each row. Below them no table is large enough, and above them nothing is promised."""
 CALIBRATION_GROUPS = 10
 """Most groups in the calibration of one class. Papers usually show tenths."""
 CONCORDANCE = "concordance"

@@ -9,7 +9,7 @@ from typing import Annotated, Literal, Self, get_args
 
 from pydantic import FailFast, Field, StringConstraints, model_validator
 
-from fedbus.agents.core.schemas.fits import Calibration
+from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, Calibration
 from fedbus.agents.core.schemas.results import MAX_METRICS, Count, Loss, MetricName
 from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, optional
 
@@ -170,9 +170,9 @@ class SiteBudget(Frozen):
     """The privacy budget that a site has for each of its rows, as the site states it."""
 
     epsilon: float = Field(gt=0, allow_inf_nan=False, description="the site's whole budget")
-    left: float = Field(ge=0, allow_inf_nan=False, description="largest ε that a further study can have")
+    left: float = Field(ge=0, le=MAX_ROW_EPSILON, description="largest ε that a further study can have")
     rows: Count | None = Field(default=None, description="its number of rows, with noise")
-    shares_noise: bool = Field(default=False, description="whether it agrees to share its noise under masks")
+    share_noise: int = Field(default=1, ge=1, le=MAX_SITES, description="most sites that may add its noise together")
 
 
 class SiteStatus(Frozen):
@@ -211,6 +211,11 @@ class SiteState(Frozen):
             return "received" if self.summary else "none"
         has_earlier = self.summary and self.withheld != "declined"
         return f"received; a new one {WITHHELD[self.withheld]}" if has_earlier else WITHHELD[self.withheld]
+
+    @property
+    def budget_in_words(self) -> str:
+        """What is left of its privacy budget, if it has one."""
+        return f"ε = {self.budget.left:g} of {self.budget.epsilon:g} left" if self.budget else "none"
 
     @property
     def studies_in_words(self) -> str:

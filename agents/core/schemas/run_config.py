@@ -15,7 +15,7 @@ from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_va
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
-from fedbus.agents.core.schemas.fits import SUMS, FitName
+from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, SUMS, FitName
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.core.schemas.setting import setting
@@ -569,6 +569,24 @@ class RunConfig(Frozen):
         group="Data and model",
         why_no_option="the model determines it",
     )
+    row_epsilon: float | None = setting(
+        None,
+        "Sites add noise to a linear or additive model, and spend this ε of their privacy budget for each row.",
+        ge=MIN_ROW_EPSILON,
+        le=MAX_ROW_EPSILON,
+        default_text="all that is left, if a site has a budget",
+        group="Sites",
+        why_no_form=_NEEDS_FILES,
+    )
+    share_noise: int | None = setting(
+        None,
+        "In a masked run, up to so many sites add that noise together.",
+        ge=1,
+        le=MAX_SITES,
+        default_text="as many as all sites with a budget have agreed to",
+        group="Sites",
+        why_no_form=_NEEDS_FILES,
+    )
 
     _switch_protection = field_validator("protection", mode="before")(switched)
 
@@ -680,6 +698,12 @@ class RunConfig(Frozen):
         if self.protection is not None:
             return MASKED
         return SUMS if self.fit else self.training.encoding
+
+    @property
+    def noise_sharers(self) -> int:
+        """The number of sites that add the noise of ``row_epsilon`` together. Each masked sum has at least so many."""
+        quorum = max(1, round(self.quorum.fraction * self.users))
+        return min(self.share_noise or 1, quorum) if self.protection else 1
 
     @property
     def has_graph(self) -> bool:

@@ -234,7 +234,10 @@ def _with_masks(settings: dict[str, Any]) -> dict[str, Any]:
         return settings
     given = settings.get("protection", {})
     if not isinstance(given, Mapping) or given.get("noise") or given.get("epsilon"):
-        raise RunFileError("`masked` is protection without noise", hint="for noise, use `protection.enabled` instead")
+        raise RunFileError(
+            "`masked` is protection without noise",
+            hint="for noise, use `protection.enabled` instead, or add `row_epsilon` to a fit",
+        )
     protection = {"noise": 0.0, "epsilon": None, "min_users": 3, **given}
     return {"max_update_norm": MAX_CLIP_NORM, **settings, "protection": protection}
 

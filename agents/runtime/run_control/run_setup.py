@@ -285,18 +285,25 @@ async def publish_start(
         forked_from=sources.forked_from,
         batch_norms=batch_norms,
         findings=sources.findings,
-        fit=await _first_sums(bus, sources) if config.fit else None,
+        fit=await _first_sums(bus, config, sources) if config.fit else None,
         **await _prepare_attack(bus, config, sources.dataset),
     )
     await bus.publish(started)
     return started
 
 
-async def _first_sums(bus: EventBus, sources: StoredSources) -> FitProgress:
+async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) -> FitProgress:
     """Return what the first round of a fit needs. Raise SettingsConflictError unless the fit is at its beginning."""
+    # Imported here, because other runs need no solver.
+    from fedbus.agents.core.fits.model import read_model
+    from fedbus.agents.core.fits.noisy.fit import noisy_fit_of
+
     with suppress(ValidationError):
         manifest = FitManifest.model_validate_json(await bus.objects.get(sources.artifacts))
         if sources.base_model.sha256 == manifest.files[TRAINABLE].sha256:
+            if noisy := noisy_fit_of(config):
+                study = read_model(await bus.objects.get(sources.base_model)).study
+                return FitProgress(sums=noisy.start(study).sums)
             return FitProgress(sums=manifest.sums)
     raise SettingsConflictError(
         "a fit cannot start from a trained model, because its result depends only on the rows",

@@ -16,12 +16,15 @@ import typer
 
 from fedbus.agents.client.settings import ClientSettings, read_demands
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON
+from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.own_code.source import FLOWER
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.agents.tools.cli.console import errors
+from fedbus.agents.tools.sites.budget import Budget, Ledger
 from fedbus.agents.tools.sites.learner import MIN_COUNT, SiteSetup
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
@@ -48,6 +51,24 @@ def join(
             show_default=False,
         ),
     ] = None,
+    epsilon: Annotated[
+        float | None,
+        typer.Option(
+            "--epsilon",
+            help="Privacy budget of each row for all studies together, such as 3. The site then adds noise to all that "
+            "it sends. Its folder remembers this.",
+        ),
+    ] = None,
+    share_noise: Annotated[
+        int,
+        typer.Option(
+            "--share-noise",
+            min=1,
+            max=MAX_SITES,
+            metavar="SITES",
+            help="Trust up to so many sites to add that noise together, under the masks of --helper.",
+        ),
+    ] = 1,
     held_out: Annotated[
         Path | None, typer.Option("--held-out", exists=True, help="Data for evaluation. Default: a fifth of --data.")
     ] = None,
@@ -105,6 +126,11 @@ def join(
     policy = ClientPolicy(
         demands.require_protection, demands.pins, demands.min_noise, demands.min_users, demands.max_epsilon
     )
+    budget = _budget(out, epsilon, share_noise)
+    if budget and code:
+        raise typer.BadParameter("noise cannot protect what --code sends, and this site has a privacy budget")
+    if share_noise > 1 and not (budget and policy.pins):
+        raise typer.BadParameter("--share-noise needs --epsilon, and --helper NAME:KEY with a helper whom you trust")
     _print_logs()
     check_crash_points()
     setup = SiteSetup(
@@ -117,11 +143,15 @@ def join(
         keeps_scores=keep_scores,
         node_config=read_node_config(node_config or ()),
         allowed=tuple(allow or ()),
+        budget=budget,
     )
     if mapping:
         setup = _with_mapping(setup, tuple(mapping))
     if address is None:
         typer.echo(first_summary(setup) or "Your own code reads the data, so the site sends no summary of them.")
+        if budget:
+            errors.print("Nothing was sent or spent. All that the site sends in a run has noise too.", soft_wrap=True)
+            return
         errors.print(
             "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
             f"round, and {'no scores' if keep_scores else 'sums of its scores'} (docs/guides/sites.md).",
@@ -132,6 +162,16 @@ def join(
     watch = DataWatch(setup, out, first_summary)
     site = serve_site(address, setup, out, open_learner, data=watch, asks=ask, policy=policy, only_run=only_run)
     asyncio.run(_until_signal(site))
+
+
+def _budget(folder: Path, epsilon: float | None, share_noise: int) -> Budget | None:
+    """Return the site's budget. A folder that has one keeps it, even if the option is forgotten."""
+    if epsilon is None:
+        ledger = Ledger.of_site(folder)
+        return Budget(folder, ledger.epsilon, share_noise) if ledger else None
+    if not MIN_ROW_EPSILON <= epsilon <= MAX_ROW_EPSILON:
+        raise typer.BadParameter(f"--epsilon takes {MIN_ROW_EPSILON:g} to {MAX_ROW_EPSILON:g}; usual values are 1 to 8")
+    return Budget(folder, epsilon, share_noise)
 
 
 def _with_mapping(setup: SiteSetup, rules: tuple[str, ...]) -> SiteSetup:

@@ -12,6 +12,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.sites.audit import SHOWN_DIGEST, check_site_folder
+from fedbus.agents.tools.sites.budget import Ledger
 from fedbus.agents.tools.sites.study_book import SUMMARY, Decision, Request, StudyBook
 from fedbus.data.wording import one_line
 
@@ -58,10 +59,16 @@ def _book_in(folder: Path) -> StudyBook:
 
 def _print_table(book: StudyBook) -> None:
     requests = book.requests()
-    table = plain_table(("study", "asked by", "on", "decision", "state"))
+    ledger = Ledger.of_site(book.folder)
+    table = plain_table(("study", "asked by", "on", "decision", "state", *(["budget spent"] if ledger else [])))
     for request in requests:
-        table.add_row(request.name, request.by, f"{request.time:%Y-%m-%d}", _decision(book, request), request.progress)
+        cells = [request.name, request.by, f"{request.time:%Y-%m-%d}", _decision(book, request), request.progress]
+        if ledger:
+            cells.append(f"{ledger.share_of(request.name):.0%}")
+        table.add_row(*cells)
     console.print(table if requests else "no study has reached this site yet")
+    for line in ledger.in_words() if ledger else ():
+        _print(line)
     waiting = [request for request in requests if not request.is_over and book.verdict(request) == "undecided"]
     if waiting:
         typer.echo(f"next: {book.command('studies', waiting[0].name)}")

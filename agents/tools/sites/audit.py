@@ -14,12 +14,13 @@ from typing import Any, Literal
 
 from fedbus.agents.core.schemas.real_users import PROBLEMS, WITHHELD
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.sites.budget import Ledger
 from fedbus.data.wording import count_of, one_line
 
 SENT_LOG = "sent.jsonl"
 SHOWN_DIGEST = 12
 """Characters of a digest, as in all other messages."""
-NoteKind = Literal["asked", "approved", "refused", "ended", "asks", "does_not_ask", "held_back", "released"]
+NoteKind = Literal["asked", "approved", "refused", "ended", "asks", "does_not_ask", "held_back", "released", "budget"]
 _NOTES: dict[NoteKind, str] = {
     "asked": "{study}: asked by {by} (content {digest})",
     "approved": "{study}: approved by {by} (content {digest})",
@@ -27,6 +28,7 @@ _NOTES: dict[NoteKind, str] = {
     "ended": "{study}: ended",
     "asks": "{by} has set the site to ask before each study",
     "does_not_ask": "{by} has set the site to take part without asking",
+    "budget": "{by} has set the privacy budget for each row",
     "held_back": "held back its data",
     "released": "stopped holding back its data",
 }
@@ -54,6 +56,12 @@ def check_site_folder(folder: Path) -> None:
         raise WrongUsageError(f"no site has run in {folder.absolute()}", hint=hint)
 
 
+def has_answered(folder: Path) -> bool:
+    """Return whether the log has a summary or an evaluation."""
+    with (folder / SENT_LOG).open(encoding="utf-8", errors="replace") as lines:
+        return any('"/site/summary"' in line or '"/site/evaluations"' in line for line in lines)
+
+
 def audit_lines(folder: Path) -> Iterator[str]:
     """Yield what a site was asked, has decided and has sent, oldest first. Raise WrongUsageError for another folder."""
     check_site_folder(folder)
@@ -63,6 +71,8 @@ def audit_lines(folder: Path) -> Iterator[str]:
                 yield from map(one_line, _entry_lines(json.loads(line)) if line.strip() else ())
             except (ValueError, KeyError, TypeError, AttributeError):
                 yield f"line {number} of {SENT_LOG} is damaged, or from a later version of fedbus"
+    if ledger := Ledger.of_site(folder):
+        yield from ledger.in_words()
 
 
 def _entry_lines(entry: dict[str, Any]) -> list[str]:
@@ -85,7 +95,7 @@ def _message_text(path: str, message: dict[str, Any]) -> str:
             return f"sent the summary of its data (columns: {names or 'none'})"
         case "/site/status":
             state = WITHHELD[message["withheld"]] if message.get("withheld") else "is not withheld"
-            budget = f", and its privacy budget: {json.dumps(message['budget'])}" if message.get("budget") else ""
+            budget = f", and that ε = {message['budget']['left']:g} is left" if message.get("budget") else ""
             return f"told the coordinator that the summary {state}{budget}"
         case "/site/joined" if message.get("problem"):
             return f"{message['run']}: told the coordinator that {PROBLEMS[message['problem']]}"
@@ -98,6 +108,8 @@ def _message_text(path: str, message: dict[str, Any]) -> str:
 
 
 def _scores_text(event: dict[str, Any]) -> str:
+    if event.get("problem") == "last_only":
+        return ""
     if event.get("problem"):
         what = f"no scores, because {PROBLEMS[event['problem']]}"
     else:

@@ -73,7 +73,7 @@ class DataWatch:
         with contextlib.suppress(OSError):
             age_s = time.time() - max(path.stat().st_mtime for path in self._paths)
             await asyncio.sleep(min(SETTLE_S, SETTLE_S - age_s))
-        if self._version.rows is None:
+        if self._version.rows is None and self._version.summary is None:
             log.info("only your code can read %s, so the site cannot hold back a small change", self._setup.data)
         await self.look()
 
@@ -134,6 +134,9 @@ class DataWatch:
 
     def _read(self, *, had_rows: bool = False) -> DataVersion:
         summary = self._summarise(self._setup)
+        if self._setup.budget:
+            # The noise covers a small change, and to hold it back would tell that it was small.
+            return DataVersion(summary, None)
         if summary is None and self._setup.data.is_dir():
             return DataVersion(None, None)
         # Imported here, because code that reads a folder needs no reader of files.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -48,13 +48,7 @@ class Encoder:
         self._graph = run.manifest if isinstance(run.manifest, ArtifactManifest) else None
         self._target: Target | None = None
         self._has_own_schema = False
-        self._note_mapped_values()
-
-    def _note_mapped_values(self) -> None:
-        self._run.own_values.unlink(missing_ok=True)
-        if changes := value_changes(self._source, self._setup.mapping):
-            sentence = f"the model knows only the values after --map, so replace in new rows too: {', '.join(changes)}"
-            write_atomically(self._run.own_values, sentence.encode())
+        _note_mapped_values(setup, run, source)
 
     def examples(self, part: SitePart) -> Examples:
         """Return all examples of a part. Raise SiteProblemError or PreparationError if they do not fit the run."""
@@ -110,8 +104,6 @@ class Encoder:
         names = [*(column.name for column in schema.columns), schema.label.name, *filter(None, [schema.event])]
         table_fit.check_names_once(names)
         table_fit.check_allowed(self._source.contents, names, self._setup)
-        in_file = own_headers(self._source, self._setup.mapping)
-        headers = [in_file.get(name, name) for name in table.columns]
         table = table_fit.with_columns(table, names, self._setup)
         # A part alone may not show how the site writes numbers and dates.
         notation = find_notation(table, names, usual=self._source.contents.notation)
@@ -119,7 +111,8 @@ class Encoder:
         self._run.check()
         schema = schema.model_copy(update={"columns": tuple(map(_with_gap, schema.columns)), **notation._asdict()})
         if not self._has_own_schema:
-            self._write_own_schema(schema, dict(zip(table.columns, headers, strict=False)))
+            write_own_schema(self._setup, self._run, self._source, schema)
+            self._has_own_schema = True
         if isinstance(schema.label, ClassLabel):
             schema = schema.model_copy(update={"label": self._with_own_classes(table, schema.label)})
         examples = vectors_like(table, schema, SourceOptions(), skip_unknown=False, note=self._note)
@@ -133,18 +126,6 @@ class Encoder:
         self._check_classes(labels)
         own_classes = {*as_classes([*filter(None, labels)], label.classes)} - {*label.classes}
         return label.model_copy(update={"classes": (*label.classes, *sorted(own_classes))})
-
-    def _write_own_schema(self, schema: TableSchema, headers: Mapping[str, str]) -> None:
-        """Save the schema with the site's own headers, so that its export reads rows like those of its training."""
-        columns = [
-            column.model_copy(update={"name": headers.get(column.name, column.name)}) for column in schema.columns
-        ]
-        own_schema = schema.model_copy(update={"columns": tuple(columns)})
-        scaling = self._run.dataset.scaling
-        if scaling is not None:
-            scaling = scaling.model_copy(update={"columns": own_schema.value_names})
-        write_atomically(self._run.own_schema, schema_file(own_schema, scaling).to_json())
-        self._has_own_schema = True
 
     def _images(self, images: list[ImageSource], image_format: ImageFormat) -> Examples:
         # Decoding takes long, so the classes are checked first.
@@ -188,6 +169,28 @@ class Encoder:
     def _tokens(self, schema: ExampleSchema) -> int:
         assert schema.tokens is not None
         return form_of(self._graph.model).shape[0] if self._graph else schema.tokens
+
+
+def _note_mapped_values(setup: SiteSetup, run: SiteRun, source: SiteSource) -> None:
+    run.own_values.unlink(missing_ok=True)
+    if changes := value_changes(source, setup.mapping):
+        sentence = f"the model knows only the values after --map, so replace in new rows too: {', '.join(changes)}"
+        write_atomically(run.own_values, sentence.encode())
+
+
+def write_own_schema(setup: SiteSetup, run: SiteRun, source: SiteSource, schema: TableSchema) -> None:
+    """Save the schema with the site's own headers, so that its export reads rows like those of its training."""
+    table = source.contents.table
+    in_file = own_headers(source, setup.mapping)
+    in_schema = table.naming(column.name for column in schema.columns).columns
+    headers = {name: in_file.get(mapped, mapped) for name, mapped in zip(in_schema, table.columns, strict=False)}
+    columns = [column.model_copy(update={"name": headers.get(column.name, column.name)}) for column in schema.columns]
+    own_schema = schema.model_copy(update={"columns": tuple(columns)})
+    scaling = run.dataset.scaling
+    if scaling is not None:
+        scaling = scaling.model_copy(update={"columns": own_schema.value_names})
+    write_atomically(run.own_schema, schema_file(own_schema, scaling).to_json())
+    _note_mapped_values(setup, run, source)
 
 
 def _with_gap(column: Column) -> Column:

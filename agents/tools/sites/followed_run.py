@@ -34,7 +34,7 @@ from fedbus.agents.tools.sites.context import SiteContext
 from fedbus.agents.tools.sites.data_watch import DataVersion
 from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
-from fedbus.agents.tools.sites.opening import participant_with
+from fedbus.agents.tools.sites.opening import check_noise, participant_with
 from fedbus.agents.tools.sites.participant import Measured, Participant
 from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
 from fedbus.agents.tools.sites.split_history import choose_split
@@ -155,7 +155,12 @@ class FollowedRun:
     async def _take_part(self) -> None:
         site = self._site
         run = await self._in_thread("reading the study", self._read_study)
-        consent = self._consent = Consent(site.book, site.book.enter(run_request(site.terms, run, self.feed.start_id)))
+        request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
+        consent = Consent(site.book, site.book.enter(request))
+        if self.feed.finished is None:
+            # No approval could help, and this refusal says nothing about the data.
+            check_noise(site.setup, run)
+        self._consent = consent
         if version := await self._await_permission(consent):
             async with background(self._watch_consent()):
                 await self._answer(await self._open_on(version, run))
@@ -233,6 +238,10 @@ class FollowedRun:
             export = partial(export_models, self.feed.events, self._participant)
             for number, out in (await self._in_thread("the export", export)).items():
                 log.info("%s: the model of round %d is in %s", self._run, number, out)
+            if finished.status == "completed" and (model := self.feed.newest_model):
+                scores = await self._in_thread("scoring", partial(self._participant.own_scores, model))
+                for name, score in scores.items():
+                    log.info("%s: exact scores that stay here, %s: %s", self._run, name, _in_words(score))
         shutil.rmtree(self._work, ignore_errors=True)
 
     def _read_study(self) -> SiteRun:
@@ -284,6 +293,9 @@ class FollowedRun:
         except TaskGivenUpError:
             return
         await self._site.gateway.send(measured.message, self.check_consent)
+        if measured.message.event.problem == "last_only":
+            log.info("%s: round %d is done", self._run, number)
+            return
         parts = [_in_words(measured.score)] if measured.score else []
         parts += [f"alone: {_in_words(measured.alone)}"] if measured.alone else []
         parts += [f"no scores are sent, because {PROBLEMS[why]}"] if (why := measured.message.event.problem) else []

@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.tools.sites.budget import Budget
 from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
@@ -55,6 +56,7 @@ class SiteSetup:
         secret: goes into every seed of its own code. A rehearsal has none.
         allowed: columns that it describes and trains on although they look like ids or free text.
         mapping: the rules of ``--map``. ``without`` has the names from before them, and ``allowed`` those after them.
+        budget: its privacy budget for each row. With one, everything that it sends has noise.
     """
 
     data: Path
@@ -68,6 +70,7 @@ class SiteSetup:
     secret: bytes = field(default=b"", repr=False)
     allowed: tuple[str, ...] = ()
     mapping: tuple[str, ...] = ()
+    budget: Budget | None = None
 
 
 @dataclass(frozen=True)

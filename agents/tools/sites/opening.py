@@ -15,6 +15,10 @@ from fedbus.artifacts.code_manifest import CodeManifest
 
 def first_summary(setup: SiteSetup) -> bytes | None:
     """Check that the site's code can be imported. Return the summary of its data, unless the code reads them."""
+    if setup.budget:
+        from fedbus.agents.tools.sites.private.summary import private_summary
+
+        return private_summary(setup, setup.budget)
     if setup.code:
         with as_site_problem():
             source = read_source(setup.code)
@@ -28,6 +32,19 @@ def first_summary(setup: SiteSetup) -> bytes | None:
     from fedbus.agents.tools.sites.site_data import summary_of
 
     return summary_of(setup)
+
+
+def adds_noise(setup: SiteSetup, run: SiteRun) -> bool:
+    """Return whether the site may answer a run only with noise."""
+    return setup.budget is not None or run.started.config.row_epsilon is not None
+
+
+def check_noise(setup: SiteSetup, run: SiteRun) -> None:
+    """Raise SiteProblemError if the run's noise does not suit the site. This reads no data."""
+    if adds_noise(setup, run):
+        from fedbus.agents.tools.sites.private.terms import admitted_fit
+
+        admitted_fit(setup, run)
 
 
 def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
@@ -44,11 +61,16 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
             f"the run has {theirs}, and this site has {ours}",
             hint=hint if wanted else "join without --code, or ask the coordinator to start the run with it",
         )
-    if fit := run.started.config.fit:
+    fit = run.started.config.fit
+    if fit and source:
+        raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join without --code")
+    if adds_noise(setup, run):
+        from fedbus.agents.tools.sites.private.learner import NoisyLearner
+
+        return NoisyLearner(setup, run)
+    if fit:
         from fedbus.agents.tools.sites.fits.learner import FitLearner
 
-        if source:
-            raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join without --code")
         return FitLearner(setup, run, fit)
     # The graph cannot evaluate for `load`, which may train on the examples that fedbus would hold out.
     if source and "load" in source.functions:
@@ -66,6 +88,10 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
 
 def participant_with(setup: SiteSetup, run: SiteRun, learner: Learner) -> Participant:
     """Return the site's participant for the result of ``open_learner``."""
+    if adds_noise(setup, run):
+        from fedbus.agents.tools.sites.private.learner import NoisyParticipant
+
+        return NoisyParticipant(setup, run, learner)
     if not run.started.config.fit:
         return Participant(setup, run, learner)
     from fedbus.agents.tools.sites.fits.learner import FitParticipant

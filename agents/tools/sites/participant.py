@@ -140,6 +140,10 @@ class Participant:
             return full._replace(message=plain.message)
         return full
 
+    def own_scores(self, model: Ref) -> dict[str, Score]:
+        """Return further scores of the last model by name, which only the site's operator sees."""
+        return {}
+
     def _held_out_sums(self, number: int, model: Ref, check: Callable[[], None]) -> UserSums | Problem:
         task = replace(self._own_task(number, model, check), state=self.state_after(number))
         try:

@@ -6,12 +6,14 @@ A problem ends the simulation with the full error, which a live site keeps to it
 
 from __future__ import annotations
 
+import hashlib
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
+from fedbus.agents.core.privacy.masks import key_stream
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, TaskAssigned, UserEvaluated
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -26,6 +28,7 @@ from fedbus.agents.tools.simulation.learner import RoundEnd, RoundInputs, Traine
 from fedbus.agents.tools.simulation.run import KeptModels, SimulatedRun
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
+from fedbus.agents.tools.sites.budget import Budget
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.agents.tools.sites.opening import open_learner, participant_with
 from fedbus.agents.tools.sites.participant import Participant
@@ -59,7 +62,8 @@ def rehearse(
         sites = _Sites(started, dataset, objects, folder, keeps_models=options.keeps_updates)
         for name in config.sites:
             (folder / name).mkdir()
-            setup = SiteSetup(data[name], code=sources.code, python=sources.python)
+            budget = _budget_of(name, config, folder / name)
+            setup = SiteSetup(data[name], code=sources.code, python=sources.python, budget=budget)
             own = SiteRun(name, started, dataset, sources.manifest, folder / name, sites.file_of)
             with _naming(name):
                 learner = learners.enter_context(closing(open_learner(setup, own)))
@@ -73,6 +77,14 @@ def rehearse(
         return SimulatedBus(
             started, finished, bus, TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(0, cpu, cpu)])
         )
+
+
+def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
+    """Return a budget that just pays for a run with noise. That noise follows from the seed, so it protects nothing."""
+    if config.row_epsilon is None:
+        return None
+    seed = hashlib.sha256(f"{config.seed} {site}".encode()).digest()
+    return Budget(folder, config.row_epsilon, config.noise_sharers, key_stream(seed))
 
 
 class _Sites:

@@ -54,6 +54,7 @@ class RunFeed:
         self.started: RunStarted | None = None
         self.start_id = ""
         self.finished: RunFinished | None = None
+        self.newest_model: Ref | None = None
         self.unscored: dict[int, Ref] = {}
         self.caught_up = asyncio.Event()
         self.changed = asyncio.Event()
@@ -130,6 +131,7 @@ class RunFeed:
                 self.unscored[0] = data.base_model
             case ModelPublished():
                 self.unscored[data.round] = data.model
+                self.newest_model = data.model
             case UserEvaluated():
                 self.unscored.pop(data.round, None)
             case UpdateRejected():

@@ -30,7 +30,8 @@ from fedbus.agents.runtime.gateway_connection import (
     http_client,
     patiently,
 )
-from fedbus.agents.tools.sites.audit import SENT_LOG
+from fedbus.agents.tools.sites.audit import SENT_LOG, has_answered, write_note
+from fedbus.agents.tools.sites.budget import Budget, Ledger
 from fedbus.agents.tools.sites.connection import SiteClient, SiteGateway, SiteUpload
 from fedbus.agents.tools.sites.consent import PausedError
 from fedbus.agents.tools.sites.context import SiteContext
@@ -39,7 +40,7 @@ from fedbus.agents.tools.sites.followed_run import WORK, FollowedRun
 from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.run_feed import RunRewoundError
 from fedbus.agents.tools.sites.seed_secret import with_secret
-from fedbus.agents.tools.sites.study_book import OPEN, StudyBook
+from fedbus.agents.tools.sites.study_book import OPEN, StudyBook, operator
 from fedbus.agents.tools.sites.summary_offer import SummaryOffer
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.process.files import try_lock
@@ -171,6 +172,7 @@ async def serve_site(
         if not try_lock(sent.fileno()):
             raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
         _choose_asking(StudyBook(folder), asks)
+        _keep_budget(setup.budget, folder)
         setup = with_secret(setup, folder)
         gateway = SiteGateway(await stack.enter_async_context(http_client(address)), sent)
         objects = ClientObjects(address, default_cache())
@@ -200,6 +202,19 @@ async def serve_site(
             raise GatewayRefusedError(error.message, hint=_NEW_TOKEN if error.concerns_token else "") from None
         except TokenRefusedError as error:
             raise GatewayRefusedError(error.message, hint=_NEW_TOKEN) from None
+
+
+def _keep_budget(budget: Budget | None, folder: Path) -> None:
+    if budget is None:
+        return
+    earlier = Ledger.of_site(folder)
+    if earlier is None and has_answered(folder):
+        log.warning("this site has answered without noise before, and --epsilon cannot take that back")
+    if earlier is None or earlier.epsilon != budget.epsilon:
+        write_note(folder, "budget", by=operator(), lines=[f"ε = {budget.epsilon:g}"])
+    budget.keep()
+    for line in budget.ledger.in_words():
+        log.info("%s", line)
 
 
 def _choose_asking(book: StudyBook, asks: bool | None) -> None:

@@ -67,6 +67,11 @@ def summary_of(setup: SiteSetup) -> bytes:
         if summary.data == "images" and not summary.columns[0].count:
             hint = "name a folder that has a folder for each class, or label them first: fedbus data labels run"
             raise errors.PreparationError(f"the images in {setup.data} have no labels", hint=hint)
+    return summary_json(summary, setup)
+
+
+def summary_json(summary: Summary, setup: SiteSetup) -> bytes:
+    """Return a summary with a line for each column. Raise SiteProblemError if it is too large."""
     head = summary.model_dump_json(indent=1, exclude_unset=True, exclude={"columns"}).removesuffix("\n}")
     columns = ",\n  ".join(column.model_dump_json(exclude_unset=True) for column in summary.columns)
     content = f'{head},\n "columns": [\n  {columns}\n ]\n}}'.encode()
@@ -83,7 +88,7 @@ def check_mapping(setup: SiteSetup) -> None:
 
 
 def merged_schema(
-    summaries: Mapping[str, bytes], label: str | None, event: str | None = None
+    summaries: Mapping[str, bytes], label: str | None, event: str | None = None, classes: Sequence[str] = ()
 ) -> tuple[bytes, list[str]]:
     """Return the content of ``schema.json`` and the conflicts. Raise PreparationError if the summaries allow none."""
     valid = {}
@@ -102,7 +107,7 @@ def merged_schema(
         message = "; ".join(["no site has sent a usable summary of its data", *conflicts[:3]])
         raise errors.PreparationError(message, hint="each site sends one with fedbus site join --data FILE")
     try:
-        schema = merge(valid, label, conflicts.append, event)
+        schema = merge(valid, label, conflicts.append, event, classes)
     except errors.PreparationError as error:
         raise errors.PreparationError(one_line(error.message), hint=error.hint) from None
     return schema.model_dump_json(indent=1).encode() + b"\n", [*map(one_line, conflicts)]

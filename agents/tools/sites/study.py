@@ -19,7 +19,7 @@ _DESCRIBED_ELSEWHERE = frozenset({"code_digest", "images_per_user", "kind", "lab
 """Settings that the line about the model covers, or that have no effect at sites."""
 _UNUSED_OR_LONG = ("training.augmentation.", "quorum.grace_s", "quorum.extensions")
 """The tables of angles and scales for augmented photos, and deadlines that sites do not have."""
-_OF_FITS = ("sites", "quorum.", "protection.", "skip_alone")
+_OF_FITS = ("sites", "quorum.", "protection.", "skip_alone", "row_epsilon", "share_noise")
 """The beginnings of the only settings that a fit follows."""
 
 

@@ -102,7 +102,7 @@ class StudyBook:
         """Switch approvals on or off. Refusals hold either way."""
         if asks == self.asks:
             return
-        write_note(self.folder, "asks" if asks else "does_not_ask", by=_operator())
+        write_note(self.folder, "asks" if asks else "does_not_ask", by=operator())
         if asks:
             self._write(self._files / _ASKS, "")
         else:
@@ -193,7 +193,7 @@ class StudyBook:
 
     def decide(self, request: Request, *, approves: bool) -> None:
         """Record the decision of the person who runs this process."""
-        decision = Decision(identity=request.identity, approves=approves, by=_operator())
+        decision = Decision(identity=request.identity, approves=approves, by=operator())
         # In this order, the log has no message before its approval, and none after a refusal.
         if approves:
             write_note(self.folder, "approved", study=request.name, by=decision.by, digest=request.digest)
@@ -230,7 +230,7 @@ class StudyBook:
 _SUFFIXES: dict[type[BaseModel], str] = {Request: "request", Decision: "decision", Answers: "answers", _Shown: "shown"}
 
 
-def _operator() -> str:
+def operator() -> str:
     """Return the account that runs this process, or the one behind sudo."""
     try:
         return os.environ.get("SUDO_USER") or getpass.getuser()

@@ -10,9 +10,11 @@ from dataclasses import asdict, dataclass
 
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.agents.tools.sites.opening import adds_noise
 from fedbus.agents.tools.sites.study import data_lines, model_line, settings_line
 from fedbus.agents.tools.sites.study_book import SUMMARY, Request
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn
@@ -39,6 +41,7 @@ class SiteTerms:
             "without": sorted(setup.without),
             "allowed": sorted(setup.allowed),
             "mapping": sorted(setup.mapping),
+            "has_budget": setup.budget is not None,
             **asdict(self.policy),
         }
         # An option that a later version adds then ends no approval.
@@ -49,14 +52,13 @@ def summary_request(terms: SiteTerms, summary: bytes) -> Request:
     """Return the request to send a summary."""
     lines = [
         f"asked by: the coordinator at {terms.coordinator}, to agree with the other sites on the columns",
-        *_sent_lines(terms, None),
-        _noise_line(terms, None),
+        *_summary_lines(terms.setup),
     ]
     return _request(SUMMARY, "the coordinator", lines, summary.decode(), terms)
 
 
 def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
-    """Return the request to take part in a run. This reads none of the site's data."""
+    """Return the request to take part in a run. Its digest does not depend on the site's data."""
     started = run.started
     by = started.by or "an unnamed person"
     lines = [
@@ -64,9 +66,8 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
         *_data_lines(run.dataset),
         *([f"your --map: {_names(terms.setup.mapping)}"] if terms.setup.mapping else []),
         model_line(run),
-        *_sent_lines(terms, run),
+        *_answer_lines(terms, run),
         _mask_line(terms, started.config),
-        _noise_line(terms, run),
         settings_line(started.config),
     ]
     content = {
@@ -109,14 +110,32 @@ def _data_lines(dataset: RunDataset) -> Iterator[str]:
         yield f"columns: {_names(names)} ({kind})"
 
 
-def _sent_lines(terms: SiteTerms, run: SiteRun | None) -> Iterator[str]:
-    """Say what leaves and how often, in a run or else with the summary."""
-    if run is None:
+def _summary_lines(setup: SiteSetup) -> Iterator[str]:
+    if setup.budget is None:
         yield (
             "sends once: for each column its name, type, counts, sum and sum of squares, and the values that at least "
-            f"{terms.setup.min_count} rows share; without masks"
+            f"{setup.min_count} rows share; without masks"
         )
+        yield "noise: none"
         return
+    yield (
+        "sends once: for each column its name, type and unit; with noise, the number of rows, how many numbers have "
+        "each order of magnitude, and the words whose counts stand out from the noise"
+    )
+    yield f"budget: it takes {SUMMARY_SHARE:.0%} of your ε = {setup.budget.epsilon:g}"
+
+
+def _answer_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
+    if not adds_noise(terms.setup, run):
+        return [*_sent_lines(terms, run), _noise_line(run.started.config)]
+    # Imported here, because code that reads the data itself needs no reader of files.
+    from fedbus.agents.tools.sites.private.terms import noisy_lines
+
+    return noisy_lines(terms.setup, run)
+
+
+def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
+    """Say what leaves in a run without noise from the site, and how often."""
     config = run.started.config
     yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
     if config.fit:
@@ -150,8 +169,7 @@ def _mask_line(terms: SiteTerms, config: RunConfig) -> str:
     return f"{promise}; without --helper NAME:KEY, the site cannot rule out that the coordinator is the helper"
 
 
-def _noise_line(terms: SiteTerms, run: SiteRun | None) -> str:
-    """Say who adds noise, in a run or else to the summary."""
-    if run and run.started.config.protection and (noise := terms_of(run.started.config).noise):
+def _noise_line(config: RunConfig) -> str:
+    if config.protection and (noise := terms_of(config).noise):
         return f"noise: none from this site; the helpers promise to add some to each total (multiplier {noise:.3g})"
     return "noise: none"

@@ -61,7 +61,17 @@ class SummaryOffer:
             self._stored_status = status
 
     def _budget(self) -> SiteBudget | None:
-        return None
+        budget = self._site.setup.budget
+        return budget.status() if budget else None
+
+    def _is_paid(self, summary: bytes) -> bool:
+        """Pay for a summary from the site's budget, if it has one. Return whether the summary may leave."""
+        if (budget := self._site.setup.budget) is None:
+            return True
+        # Imported here, because code that reads the data itself needs no reader of files.
+        from fedbus.agents.tools.sites.private.summary import pay_for_summary
+
+        return pay_for_summary(summary, budget)
 
     def _offer_newest(self) -> None:
         site = self._site
@@ -87,6 +97,10 @@ class SummaryOffer:
             return
         version.remember()
         if self._digest in (self._stored_summary, self._rejected):
+            return
+        if not self._is_paid(version.summary):
+            self._site.book.note_progress(SUMMARY, "too little budget is left")
+            self._rejected = self._digest
             return
         try:
             await self._site.gateway.send_summary(version.summary, self._consent.check)

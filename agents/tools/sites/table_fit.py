@@ -13,7 +13,7 @@ import numpy as np
 
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.data.examples import Examples
-from fedbus.data.sites.column_kinds import has_ids, is_free_text, is_id_column, is_own_text
+from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, is_free_text, is_id_column, is_own_text
 from fedbus.data.sites.places import has_place_name
 from fedbus.data.sites.rare_values import without_outliers
 from fedbus.data.sites.units import has_other_scale
@@ -35,8 +35,6 @@ from fedbus.data.wording import listed, quoted
 
 SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
 MAP_HINT = f"if only the name differs, join again with --map; otherwise {SCHEMA_HINT}"
-_ANY_WORD = Content("words", np.empty(0), Cells(["word"], np.zeros(1, np.int64)))
-"""Stands for a prepared column of words. Its cells are gone, so only its name can show that it has ids."""
 
 
 def with_columns(table: Table, names: Sequence[str], setup: SiteSetup) -> Table:
@@ -82,10 +80,10 @@ def check_prepared_allowed(examples: Examples, setup: SiteSetup) -> None:
     """Refuse a table that was prepared with ids, as it is after `data prepare --like` with an edited schema."""
     assert examples.table is not None
     label = examples.table.label
-    contents = {label.name: _ANY_WORD} if isinstance(label, ClassLabel) else {}
+    contents = {label.name: ANY_WORD} if isinstance(label, ClassLabel) else {}
     for column, positions in positions_of(examples.table.columns):
         if isinstance(column, CategoryColumn):
-            contents[column.name] = _ANY_WORD
+            contents[column.name] = ANY_WORD
         elif isinstance(column, NumberColumn) and column.width == 1:
             contents[column.name] = _restored_numbers(examples, positions.start)
     allowed = {*map(folded, setup.allowed)}

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData
 from fedbus.agents.runtime.run_control.run_file import config_names, read_toml
-from fedbus.agents.runtime.run_control.site_lookup import with_invited
+from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, with_invited
 from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -73,7 +73,7 @@ class RunRequest:
         """Read a run file. Raise RunFileError if it is not valid TOML."""
         return cls(config_names(read_toml(path)), RUN_FILE, path.parent, str(path))
 
-    async def at_invited(self, bus: Bus) -> RunRequest:
+    async def at_invited(self, bus: Bus | SiteDirectory) -> RunRequest:
         """Return the request with the final names of its sites. Raise WrongUsageError if one is not invited."""
         settings = await with_invited(bus, self.settings)
         return replace(self, settings=settings, knows_sites=bool(settings.get("sites")), is_live=True)

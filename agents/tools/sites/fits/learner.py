@@ -13,7 +13,7 @@ from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError,
 from fedbus.agents.core.fits.local import fitted_alone, without_held_out
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import Rows, study_of
+from fedbus.agents.core.fits.study import Rows, Study, study_of
 from fedbus.agents.core.fits.survival import concordance, predicted_risks
 from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.task import NO_DELTA
@@ -36,6 +36,18 @@ _REMEDY = "ask the coordinator for a schema with fewer columns, or join with a l
 _ROWS_FOR_PROGRESS = 1_000
 """A large site scores a step on about so many rows. All held-out rows would take longer than the step itself."""
 log = logging.getLogger(__name__)
+
+
+def checked_model(parameters: Vector, name: FitName, study: Study) -> TableModel:
+    """Return a model of this fit and study. Raise SiteProblemError for any other."""
+    try:
+        model = read_model(parameters.tobytes())
+    except ValidationError as error:
+        hint = "if the coordinator has a later version of fedbus, install that one"
+        raise SiteProblemError("failed", f"the model is invalid: {describe_error(error)}", hint=hint) from None
+    if (model.fit, model.study) != (name, study):
+        raise SiteProblemError("failed", "the model does not belong to the run's schema")
+    return model
 
 
 class FitLearner:
@@ -62,14 +74,7 @@ class FitLearner:
 
     def model_in(self, parameters: Vector) -> TableModel:
         """Return a model of the run. Raise SiteProblemError if it is one of another study."""
-        try:
-            model = read_model(parameters.tobytes())
-        except ValidationError as error:
-            hint = "if the coordinator has a later version of fedbus, install that one"
-            raise SiteProblemError("failed", f"the model is invalid: {describe_error(error)}", hint=hint) from None
-        if (model.fit, model.study) != (self._fit.name, self._study):
-            raise SiteProblemError("failed", "the model does not belong to the run's schema")
-        return model
+        return checked_model(parameters, self._fit.name, self._study)
 
     def is_included_in(self, model: TableModel) -> bool:
         """Return whether the site's sums went into a model."""

@@ -21,6 +21,8 @@ export const SETTING_HELP = {
   sites: 'Train at these invited sites, which keep their data: all, or names with commas between them.',
   params: 'Values for own code, which gets them as task.params.',
   skip_alone: 'Sites do not measure what they would reach alone. That halves their work.',
+  row_epsilon: 'Sites add noise to a linear or additive model, and spend this ε of their privacy budget for each row.',
+  share_noise: 'In a masked run, up to so many sites add that noise together.',
   masked: 'Sites mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3 with the largest --max-update-norm.',
   'quorum.fraction': 'Fraction of a round\'s users whose updates close it. Below 1, the result depends on timing. A round also waits for every connected site.',
   'quorum.grace_s': 'Seconds to wait for further updates after the quorum.',

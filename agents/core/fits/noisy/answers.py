@@ -1,0 +1,212 @@
+"""Compute the sums with which a site answers a fit with noise. One row moves each answer by at most 1 in the L2 norm.
+
+That holds for any valid model, because a row's part depends on no other row, and is scaled down to its bound. The
+weight of a row does not depend on its label, so it does not bias the estimates.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from itertools import combinations_with_replacement
+from typing import NamedTuple, Self
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.fits.basis import BLOCK_ROWS
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.noisy_plan import Kind
+from fedbus.agents.core.fits.noisy_state import Histogram, NoisyState, Predictor
+from fedbus.agents.core.fits.study import Rows
+
+SIDE_WEIGHT = 0.125
+"""The weight of the count and of the squared residuals in an answer. Together they take 3 % of its budget."""
+MAIN_WEIGHT = math.sqrt(1 - 2 * SIDE_WEIGHT * SIDE_WEIGHT)
+_SIDE_SUMS = 2
+
+
+class StepSums(NamedTuple):
+    """The answer in a round without counts. ``main`` is a gradient, or the result of ``triangle_of``."""
+
+    rows: float
+    squares: float
+    main: Floats
+
+    def packed(self) -> Floats:
+        """Return one array. A row adds at most 1 to each field, and so at most 1 to the array."""
+        return np.append([self.rows * SIDE_WEIGHT, self.squares * SIDE_WEIGHT], self.main * MAIN_WEIGHT)
+
+    @classmethod
+    def unpacked(cls, sums: Floats) -> Self:
+        """Read the result of ``packed``."""
+        rows, squares = (sums[:_SIDE_SUMS] / SIDE_WEIGHT).tolist()
+        return cls(rows, squares, sums[_SIDE_SUMS:] / MAIN_WEIGHT)
+
+
+def answer_length(kind: Kind, state: NoisyState) -> int:
+    """Return the length of ``bounded_answer``."""
+    if kind == "counts":
+        return sum(len(histogram.knots) + 1 for histogram in state.histograms)
+    assert state.predictor is not None
+    size = len(state.predictor.coefficients)
+    return _SIDE_SUMS + (size if kind == "gradient" else size * (size + 1) // 2)
+
+
+def bounded_answer(kind: Kind, state: NoisyState, rows: Rows) -> Floats:
+    """Return the sums of labelled rows for a round, still without noise."""
+    if kind == "counts":
+        return _counts(state.histograms, rows)
+    assert state.predictor is not None
+    main_sums: Callable[[_Block], Floats] = _Block.gradient if kind == "gradient" else _Block.hessian
+    total = np.zeros(answer_length(kind, state))
+    for part in in_blocks(rows):
+        block = _Block(state.predictor, part)
+        total += StepSums(len(part), block.squares, main_sums(block)).packed()
+    return total
+
+
+def in_blocks(rows: Rows) -> Iterator[Rows]:
+    """Yield the rows in parts, so that the memory for their features stays small."""
+    for first in range(0, len(rows), BLOCK_ROWS):
+        yield rows[first : first + BLOCK_ROWS]
+
+
+def _places(knots: Sequence[float], values: Floats) -> tuple[NDArray[np.intp], NDArray[np.intp], Floats]:
+    """Return the knots below and above each value, and the weight of the one above. Gaps follow the last knot."""
+    points = np.array(knots)
+    is_gap = np.isnan(values)
+    inside = np.where(is_gap, points[0], values).clip(points[0], points[-1])
+    below = points.searchsorted(inside, side="right") - 1
+    above = np.minimum(below + 1, len(points) - 1)
+    distances = np.where(above > below, points[above] - points[below], 1.0)
+    weights = (inside - points[below]) / distances
+    below[is_gap] = len(points)
+    return below, above, weights
+
+
+def counts_at(knots: Sequence[float], values: Floats) -> Floats:
+    """Return the counts of a ``Histogram``. Each value adds 1 to their sum."""
+    below, above, weights = _places(knots, values)
+    size = len(knots) + 1
+    return np.asarray(np.bincount(below, 1 - weights, size) + np.bincount(above, weights, size), np.float64)
+
+
+def _counts(histograms: Sequence[Histogram], rows: Rows) -> Floats:
+    counts = [counts_at(histogram.knots, values) for histogram, values in zip(histograms, rows.columns, strict=True)]
+    return np.asarray(np.concatenate(counts) / math.sqrt(len(counts)))
+
+
+def features_of(predictor: Predictor, rows: Rows) -> Floats:
+    """Return the features [width, n]."""
+    parts = [np.full((1, len(rows)), predictor.constant)]
+    for features in predictor.features:
+        below, above, weights = _places(features.knots, rows.columns[features.input])
+        values = np.array(features.values)
+        parts.append(values.take(below, axis=1) * (1 - weights) + values.take(above, axis=1) * weights)
+    return np.vstack(parts)
+
+
+def _by_row(matrix: Floats, columns: Floats) -> Floats:
+    """Return ``matrix @ columns``. BLAS rounds by a row's position, which a crafted model could magnify."""
+    total = np.zeros((len(matrix), columns.shape[1]))
+    for factors, column in zip(matrix.T, columns, strict=True):
+        total += factors[:, None] * column
+    return total
+
+
+def outputs_of(predictor: Predictor, features: Floats) -> Floats:
+    """Return the linear predictors [outputs, n]."""
+    return _by_row(np.reshape(predictor.coefficients, (-1, predictor.width)), features)
+
+
+def corners_of(classes: int) -> Floats:
+    """Return a point for each class [classes, outputs], all at the distance 1 from each other (Helmert's contrasts)."""
+    corners = np.zeros((classes, classes - 1))
+    for later in range(1, classes):
+        step = 1 / math.sqrt(2 * later * (later + 1))
+        corners[:later, later - 1] = -step
+        corners[later, later - 1] = later * step
+    return corners
+
+
+def probabilities_of(outputs: Floats) -> Floats:
+    """Return the probability of each class [classes, n]. Its logit is the product of its corner and the outputs."""
+    logits = _by_row(corners_of(len(outputs) + 1), outputs)
+    odds = np.exp(logits - logits.max(axis=0))
+    return np.asarray(odds / odds.sum(axis=0))
+
+
+def triangle_of(symmetric: Floats) -> Floats:
+    """Return the upper triangle with the norm of the whole matrix, in which most of its entries stand twice."""
+    rows, columns = np.triu_indices(len(symmetric))
+    return np.asarray(symmetric[rows, columns] * np.where(rows == columns, 1.0, math.sqrt(2)))
+
+
+def symmetric_of(triangle: Floats) -> Floats:
+    """Undo ``triangle_of``."""
+    size = math.isqrt(2 * len(triangle))
+    rows, columns = np.triu_indices(size)
+    symmetric = np.empty((size, size))
+    symmetric[rows, columns] = triangle / np.where(rows == columns, 1.0, math.sqrt(2))
+    symmetric[columns, rows] = symmetric[rows, columns]
+    return symmetric
+
+
+class _Errors(NamedTuple):
+    """The residuals [outputs, n], their slopes [outputs, outputs, n], and the largest norms of both for any label."""
+
+    residuals: Floats
+    slopes: Floats
+    largest_residual: Floats
+    largest_slope: Floats
+
+
+def _class_errors(outputs: Floats, labels: Floats) -> _Errors:
+    corners = corners_of(len(outputs) + 1)
+    probabilities = probabilities_of(outputs)
+    expected = _by_row(corners.T, probabilities)
+    by_class = corners[:, :, None] - expected
+    slopes = np.einsum("cn,cin,cjn->ijn", probabilities, by_class, by_class)
+    return _Errors(
+        residuals=corners[labels.astype(np.intp)].T - expected,
+        slopes=slopes,
+        largest_residual=np.linalg.norm(by_class, axis=1).max(axis=0),
+        largest_slope=np.linalg.norm(slopes, axis=(0, 1)),
+    )
+
+
+def _quantity_errors(residuals: Floats) -> _Errors:
+    is_inside = np.abs(residuals) < 1
+    ones = np.ones(residuals.shape[1])
+    return _Errors(residuals.clip(-1, 1), is_inside[None].astype(np.float64), ones, ones)
+
+
+class _Block:
+    """Some rows, each with the largest weight up to 1 that keeps its gradient and its Hessian within the bound."""
+
+    def __init__(self, predictor: Predictor, rows: Rows) -> None:
+        self._scale = predictor.hessian_scale
+        self._features = features_of(predictor, rows)
+        outputs = outputs_of(predictor, self._features)
+        if rows.study.label.levels:
+            self._errors = _class_errors(outputs, rows.labels)
+        else:
+            self._errors = _quantity_errors((rows.labels - predictor.centre) / predictor.reach - outputs)
+        lengths = np.linalg.norm(self._features, axis=0)
+        gradient_norms = lengths * self._errors.largest_residual
+        hessian_norms = lengths * lengths * self._errors.largest_slope * self._scale
+        self._weights = 1 / np.maximum(gradient_norms, hessian_norms).clip(min=1)
+        self.squares = float(np.square(self._errors.residuals).sum())
+
+    def gradient(self) -> Floats:
+        return np.ravel((self._errors.residuals * self._weights) @ self._features.T)
+
+    def hessian(self) -> Floats:
+        outputs = len(self._errors.residuals)
+        width = len(self._features)
+        upper = np.zeros((outputs, width, outputs, width))
+        for first, second in combinations_with_replacement(range(outputs), 2):
+            weights = self._errors.slopes[first, second] * self._weights * self._scale
+            upper[first, :, second] = (self._features * weights) @ self._features.T
+        return triangle_of(upper.reshape(outputs * width, -1))

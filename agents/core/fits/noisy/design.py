@@ -1,0 +1,215 @@
+"""Derive from the histograms all that the steps of a fit with noise need: its features, its start and its prior."""
+
+from __future__ import annotations
+
+import math
+from abc import ABC, abstractmethod
+from decimal import Decimal
+
+import numpy as np
+
+from fedbus.agents.core.fits import failures
+from fedbus.agents.core.fits.algebra import applied, dot, positive_part, product
+from fedbus.agents.core.fits.basis import Basis
+from fedbus.agents.core.fits.interface import FitFailedError, Floats
+from fedbus.agents.core.fits.noisy.answers import corners_of
+from fedbus.agents.core.fits.noisy.histograms import moments_of, shares_of
+from fedbus.agents.core.fits.noisy.terms import Encoding, additive_encoding, linear_encoding
+from fedbus.agents.core.fits.noisy_state import Features, Histogram, NoisyState, Predictor
+from fedbus.agents.core.fits.study import Study, Variable
+from fedbus.agents.core.schemas.fits import FitName
+
+_SQUARED_LENGTH = 1.3
+"""The mean squared length of a row's features. Shorter rows waste their bound, and longer ones lose weight."""
+_RAREST_CLASS = 0.02
+"""The start gives each class at least this share, because a smaller count is mostly noise."""
+_QUANTITY_EFFECT = 0.5
+"""The effect on a quantity, in its standard deviations, that is about as likely as an effect of 1 on log-odds."""
+_INTERCEPT_PRIOR = 10.0
+_HESSIAN_ROOM = 0.7
+"""The part of its bound that a typical row fills in the second Hessian. Few rows then lose weight for its sake."""
+_EVEN_VARIANCE = 0.25
+"""The variance of a yes or no at even odds, which is the largest."""
+_NOISE_CUT = 0.75
+"""An additive model shortens each eigenvalue of the unexpected part of a Hessian by this share of the noise's."""
+_EXPECTED_FLOOR = 0.05
+"""It also adds this share of the expected diagonal, so that no effect rests on columns that nearly cancel."""
+_HIDDEN_OVERLAP = 0.1
+"""Its intervals take this share off the diagonal."""
+_CAUTION = 0.5
+"""The intervals of a linear model lower each eigenvalue of the Hessian by this share of the noise's largest one."""
+_TOTAL_EFFECT = 1.8
+"""The prior of an additive model expects that all inputs together move the log-odds by about so much."""
+_WEAK_PRIOR = 2.5
+"""The prior deviation of a linear coefficient, as in Gelman et al., A weakly informative default prior (2008)."""
+
+
+class Design(ABC):
+    """The features of a study. Raise FitFailedError if the histograms allow none.
+
+    Attributes:
+        reach: the deviations of a quantity beyond which a residual is cut off.
+        interval_prior: how many times as wide the prior of the intervals is as that of the estimates.
+        method: the part of a paper's methods that depends on the model.
+    """
+
+    reach: float
+    interval_prior: float
+    method: str
+
+    def __init__(self, study: Study, state: NoisyState) -> None:
+        self.study = study
+        *of_inputs, self._label = state.histograms
+        found = map(self._encoding, range(len(of_inputs)), study.inputs, of_inputs)
+        self._encodings = [encoding for encoding in found if encoding is not None]
+        if not self._encodings:
+            raise FitFailedError("no input stands out from the noise; use more rows, or a larger ε")
+        self.basis = Basis(has_intercept=True, terms=tuple(encoding.term for encoding in self._encodings))
+        failures.check_size(study, self.basis.width * study.outputs)
+        self._moments = _along_diagonal([encoding.covariance for encoding in self._encodings])
+        self._scale = math.sqrt(_SQUARED_LENGTH / math.fsum(self._moments.diagonal()))
+
+    @abstractmethod
+    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
+        """Return the features of an input, if it gets any."""
+
+    @abstractmethod
+    def _usual_effect(self) -> float:
+        """Return the prior deviation of a coefficient in log-odds, before the features are scaled."""
+
+    @abstractmethod
+    def cleaned(self, hessian: Floats, noise: float, rows: float) -> Floats:
+        """Return a positive definite estimate of a Hessian. ``noise`` is the largest eigenvalue of its noise."""
+
+    @abstractmethod
+    def cautious(self, hessian: Floats, noise: float) -> Floats:
+        """Return the Hessian for the intervals: that of ``cleaned``, less the information that may not be there."""
+
+    def first_predictor(self) -> Predictor:
+        """Return the model that predicts the same for all rows."""
+        coefficients = np.zeros((self.study.outputs, len(self._moments)))
+        centre, deviation = 0.0, 1.0
+        if classes := len(self.study.label.levels):
+            # Unlike that of a float, the logarithm of a decimal has the same digits on every machine.
+            logits = np.array([float(Decimal(share).ln()) for share in self._class_shares()])
+            coefficients[:, 0] = 2 * applied(corners_of(classes).T, logits) / self._scale
+        else:
+            centre, deviation = moments_of(self._label)
+        return Predictor(
+            constant=self._scale,
+            features=tuple(map(self._features, self._encodings)),
+            coefficients=tuple(coefficients.ravel()),
+            centre=centre,
+            reach=self.reach * deviation,
+            hessian_scale=1 / _norm(self._first_slopes()),
+        )
+
+    def _features(self, encoding: Encoding) -> Features:
+        values = (encoding.values * self._scale).tolist()
+        return Features(input=encoding.term.input, knots=encoding.knots, values=values)
+
+    def _class_shares(self) -> Floats:
+        return shares_of(shares_of(self._label.counts[:-1]).clip(min=_RAREST_CLASS).tolist())
+
+    def _first_slopes(self) -> Floats:
+        """Return the slopes of the residuals [outputs, outputs] at the first model."""
+        if not self.study.label.levels:
+            return np.ones((1, 1))
+        shares = self._class_shares()
+        corners = corners_of(len(shares)).T
+        residuals = corners - applied(corners, shares)[:, None]
+        return product(residuals * shares, residuals.T)
+
+    def second_hessian_scale(self) -> float:
+        """Return the scale near the optimum. The rows that tell most about a rare class are then near even odds."""
+        first = _norm(self._first_slopes())
+        return _HESSIAN_ROOM / math.sqrt(first * max(first, _EVEN_VARIANCE))
+
+    def expected_hessian(self, rows: float) -> Floats:
+        """Return the first Hessian if the inputs were independent."""
+        moments = self._moments * (rows / math.fsum(self._moments.diagonal()))
+        return np.kron(self._first_slopes(), moments).astype(np.float64)
+
+    def prior(self) -> Floats:
+        """Return the prior deviation of each coefficient."""
+        deviations = np.full((self.study.outputs, len(self._moments)), self._usual_effect())
+        deviations[:, 0] = _INTERCEPT_PRIOR
+        unit = 1.0 if self.study.label.levels else _QUANTITY_EFFECT / self.reach
+        return deviations.ravel() * (unit / self._scale)
+
+    def to_basis(self, predictor: Predictor) -> Floats:
+        """Return the matrix that turns the predictor's coefficients into those of ``basis``, in the label's unit."""
+        of_one_output = _along_diagonal([encoding.columns.T for encoding in self._encodings])
+        of_one_output[0, 1:] = np.concatenate([encoding.offsets for encoding in self._encodings])
+        between_outputs = np.array([[predictor.reach]])
+        if classes := len(self.study.label.levels):
+            corners = corners_of(classes)
+            between_outputs = corners[1:] - corners[0]
+        return np.kron(between_outputs, of_one_output * self._scale).astype(np.float64)
+
+
+class _AdditiveDesign(Design):
+    reach = 2.5
+    interval_prior = 2.0
+    method = (
+        "Each number has a smooth curve and a flag for its gaps. A normal prior shrinks all effects, the "
+        "more so the more noise they have. Intervals are pointwise, and penalised estimates have no p-values."
+    )
+
+    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
+        return additive_encoding(index, variable, histogram)
+
+    def _usual_effect(self) -> float:
+        return _TOTAL_EFFECT / math.sqrt(len(self.study.variables))
+
+    def cleaned(self, hessian: Floats, noise: float, rows: float) -> Floats:
+        """Keep only those differences from the expected Hessian that stand out from the noise."""
+        expected = self.expected_hessian(rows)
+        expected *= max(dot(hessian, expected) / dot(expected, expected), _EXPECTED_FLOOR)
+        cut = _NOISE_CUT * noise * np.eye(len(hessian))
+        above = positive_part(hessian - expected - cut)
+        below = positive_part(expected - hessian - cut)
+        return positive_part(expected + above - below) + _EXPECTED_FLOOR * np.diag(expected.diagonal())
+
+    def cautious(self, hessian: Floats, noise: float) -> Floats:
+        """Allow for inputs that repeat each other in ways that ``cleaned`` took for noise."""
+        return positive_part(hessian - _HIDDEN_OVERLAP * np.diag(hessian.diagonal()))
+
+
+class _LinearDesign(Design):
+    reach = 3.0
+    interval_prior = 1.0
+    method = "It uses complete rows. A weak normal prior keeps those estimates finite that the noise hides."
+
+    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
+        return linear_encoding(index, variable, histogram)
+
+    def _usual_effect(self) -> float:
+        return _WEAK_PRIOR
+
+    def cleaned(self, hessian: Floats, noise: float, rows: float) -> Floats:
+        """Assume nothing about the inputs. Those that nearly repeat each other need wide intervals."""
+        return positive_part(hessian)
+
+    def cautious(self, hessian: Floats, noise: float) -> Floats:
+        """Take away the information that the noise may have added."""
+        return positive_part(hessian - _CAUTION * noise * np.eye(len(hessian)))
+
+
+def design_of(name: FitName, study: Study, state: NoisyState) -> Design:
+    """Return the design of a fit whose histograms are final."""
+    return _LinearDesign(study, state) if name == "linear" else _AdditiveDesign(study, state)
+
+
+def _norm(matrix: Floats) -> float:
+    return math.sqrt(dot(matrix, matrix))
+
+
+def _along_diagonal(blocks: list[Floats]) -> Floats:
+    """Return a block-diagonal matrix that begins with a 1 for the intercept."""
+    ends = np.cumsum([(1, 1), *(block.shape for block in blocks)], axis=0)
+    matrix = np.zeros(ends[-1])
+    matrix[0, 0] = 1
+    for block, (top, left), (bottom, right) in zip(blocks, ends, ends[1:], strict=False):
+        matrix[top:bottom, left:right] = block
+    return matrix

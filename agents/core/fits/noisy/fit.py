@@ -1,0 +1,212 @@
+"""Lead a fit with noise through the rounds of its plan. It never begins again, because that would cost budget."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+
+import numpy as np
+
+from fedbus.agents.core.fits import failures
+from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
+from fedbus.agents.core.fits.model import TableModel, read_model
+from fedbus.agents.core.fits.noisy import histograms
+from fedbus.agents.core.fits.noisy.answers import (
+    MAIN_WEIGHT,
+    StepSums,
+    answer_length,
+    bounded_answer,
+    symmetric_of,
+    triangle_of,
+)
+from fedbus.agents.core.fits.noisy.design import Design, design_of
+from fedbus.agents.core.fits.noisy.result import finished
+from fedbus.agents.core.fits.noisy.steps import Steps
+from fedbus.agents.core.fits.noisy_plan import COUNT_ROUNDS, ROUNDS, SHARES, Stage
+from fedbus.agents.core.fits.noisy_state import Curvature, Gradient, NoisyState
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.study import Rows, Study
+from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.core.fits.threads import one_thread
+from fedbus.agents.core.privacy.row_budget import cost_of, deviation_for
+from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
+from fedbus.agents.core.schemas.run_config import RunConfig
+
+_FEWEST_ROWS = 5.0
+"""Fewest rows of a fit, in deviations of the noise in one count. With fewer, the knots would be mere noise."""
+_MOST_ENLARGED = 4.0
+"""Limits the factor for a gradient from other sites than the Hessian's, because their count has noise."""
+
+
+@dataclass(frozen=True)
+class NoisyFit(Fit[Rows]):
+    """A fit whose sites add noise. It begins with the base model of the exact fit.
+
+    Attributes:
+        epsilon: what the whole fit spends of each site's budget.
+        sharing: how many sites together add the noise that this ε needs.
+    """
+
+    exact: TableFit
+    epsilon: float
+    sites: int
+    sharing: int = 1
+
+    @property
+    def stages(self) -> list[Stage]:
+        """The plan of the rounds."""
+        return SHARES[self.exact.name].stages
+
+    def noise_in(self, share: float, absent: int = 0) -> float:
+        """Return the standard deviation of the noise in a total that costs this share of the budget."""
+        return deviation_for(cost_of(self.epsilon) * share * self.sharing) * math.sqrt(self.sites - absent)
+
+    def fewest_rows(self, study: Study, absent: int = 0) -> int:
+        """Return the number of training rows below which the fit fails in its first round."""
+        return math.ceil(_FEWEST_ROWS * self._noise_in_count(study, absent))
+
+    def _noise_in_count(self, study: Study, absent: int) -> float:
+        return self.noise_in(self.stages[0].share, absent) * math.sqrt(len(study.variables))
+
+    def start(self, study: Study) -> Solved:
+        """Return the base model. Raise FitFailedError if the study is too large, or has survival times."""
+        if study.event:
+            raise FitFailedError(
+                "noise cannot protect survival times, because each row changes the sums of all earlier ones",
+                hint="predict whether the event has happened within a fixed time, or choose sites without --epsilon",
+            )
+        failures.check_size(study, _coefficients(study, 2) if self.exact.has_curves else 0)
+        base = self.exact.start(study)
+        return base._replace(sums=answer_length("counts", state_of(read_model(base.model))))
+
+    @one_thread()
+    def sums(self, examples: Rows, model: bytes) -> Floats:
+        """Return what a site answers to a model, before it adds its noise."""
+        state = state_of(read_model(model))
+        return bounded_answer(self.stages[state.stage].kind, state, examples)
+
+    @one_thread()
+    def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
+        """Return the next model."""
+        parent = read_model(model)
+        study = parent.study
+        state = state_of(parent)
+        stage = self.stages[state.stage]
+        state = state.model_copy(update={"stage": state.stage + 1, "missed": tuple(sorted({*state.missed, *absent}))})
+        if stage.kind == "counts":
+            return self._solved(study, self._counted(study, state, total, len(absent)))
+        design = design_of(self.exact.name, study, state)
+        sums = StepSums.unpacked(total)
+        noise = self.noise_in(stage.share, len(absent)) / MAIN_WEIGHT
+        if stage.kind == "hessian":
+            return self._solved(study, _with_hessian(design, state, sums, noise, tuple(absent)))
+        return self._stepped(design, _with_gradient(state, sums, noise, tuple(absent)))
+
+    def _solved(self, study: Study, state: NoisyState) -> Solved:
+        model = TableModel(fit=self.exact.name, study=study, noisy=state)
+        return Solved(model.to_bytes(), answer_length(self.stages[state.stage].kind, state))
+
+    def _counted(self, study: Study, state: NoisyState, total: Floats, absent: int) -> NoisyState:
+        counts = histograms.split_counts(total, state.histograms)
+        noise = self._noise_in_count(study, absent)
+        rows = state.rows + (histograms.rows_in(counts) - state.rows) / state.stage
+        if state.stage == 1 and rows < (fewest := self.fewest_rows(study, absent)):
+            raise FitFailedError(
+                f"the sites have about {max(0, rows):,.0f} usable training rows, and this noise needs {fewest:,}; "
+                "use fewer columns, a larger ε or shared noise. Most of the budget is left"
+            )
+        is_last = state.stage == COUNT_ROUNDS
+        most_knots = _most_knots(study) if self.exact.has_curves else histograms.MOST_KNOTS
+        found = []
+        for variable, asked, own in zip(study.variables, state.histograms, counts, strict=True):
+            if not self.exact.has_curves or variable is study.label:
+                # Rows with such a gap are left out, so this count is only noise.
+                own[-1] = 0
+            if histograms.has_fixed_knots(variable):
+                mean = histograms.averaged(asked, own, state.stage)
+                found.append(histograms.clear_levels(mean, noise / math.sqrt(COUNT_ROUNDS)) if is_last else mean)
+            else:
+                clear = histograms.clear_knots(asked, own, noise)
+                found.append(clear if is_last else histograms.refined(clear, noise, most_knots))
+        state = state.model_copy(update={"histograms": tuple(found), "rows": max(rows, 1.0)})
+        if not is_last:
+            return state
+        return state.model_copy(update={"predictor": design_of(self.exact.name, study, state).first_predictor()})
+
+    def _stepped(self, design: Design, state: NoisyState) -> Solved:
+        assert state.predictor is not None
+        assert state.curvature is not None
+        coming = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]
+        steps = Steps(design, state.curvature, planned=len(state.curvature.gradients) + len(coming))
+        coefficients = steps.next_coefficients() if coming else steps.estimate()
+        scale = state.predictor.hessian_scale if coming else design.second_hessian_scale()
+        changes = {"coefficients": tuple(coefficients.tolist()), "hessian_scale": scale}
+        state = state.model_copy(update={"predictor": state.predictor.model_copy(update=changes)})
+        if state.stage < ROUNDS:
+            return self._solved(design.study, state)
+        return finished(self.exact, design, state, steps.covariance(), self._privacy_in_words())
+
+    def _privacy_in_words(self) -> str:
+        who = f"Under masks, any {self.sharing} sites together" if self.sharing > 1 else "Each site"
+        return f"{who} added Gaussian noise for the differential privacy of each row (ε = {self.epsilon:g}, δ = 1e-5)."
+
+
+def noisy_fit_of(config: RunConfig) -> NoisyFit | None:
+    """Return the fit of a run whose sites add noise."""
+    if config.fit is None or config.row_epsilon is None:
+        return None
+    return NoisyFit(fit_named(config.fit), config.row_epsilon, config.users, config.noise_sharers)
+
+
+def state_of(model: TableModel) -> NoisyState:
+    """Return the state in a model. That of the base model follows from its study."""
+    if model.noisy is not None:
+        return model.noisy
+    return NoisyState(stage=0, histograms=tuple(map(histograms.first_histogram, model.study.variables)))
+
+
+def _coefficients(study: Study, knots: int) -> int:
+    """Return the most coefficients of an additive model with so many knots in a curve."""
+    widths = [2 if variable.is_yes_no else len(variable.levels) or knots for variable in study.inputs]
+    for_gaps = len(study.inputs)
+    return study.outputs * (1 + sum(widths) + for_gaps)
+
+
+def _most_knots(study: Study) -> int:
+    possible = range(2, histograms.MOST_KNOTS + 1)
+    return max(knots for knots in possible if _coefficients(study, knots) <= MAX_COEFFICIENTS)
+
+
+def _with_hessian(
+    design: Design, state: NoisyState, sums: StepSums, noise: float, absent: tuple[str, ...]
+) -> NoisyState:
+    assert state.predictor is not None
+    scale = state.predictor.hessian_scale
+    measured = symmetric_of(sums.main) / scale
+    # By Wigner's semicircle law, this is the largest eigenvalue of the noise.
+    largest_noise = noise / scale * math.sqrt(2 * len(measured))
+    # The histograms count the rows with less noise, but only as long as the sites stay the same.
+    rows = max(sums.rows, state.rows / _MOST_ENLARGED) if state.missed else state.rows
+    hessian = triangle_of(design.cleaned(measured, largest_noise, rows))
+    curvature = Curvature(hessian=tuple(hessian.tolist()), noise=largest_noise, rows=rows, absent=absent)
+    return state.model_copy(update={"curvature": curvature})
+
+
+def _with_gradient(state: NoisyState, sums: StepSums, noise: float, absent: tuple[str, ...]) -> NoisyState:
+    assert state.predictor is not None
+    curvature = state.curvature
+    assert curvature is not None
+    enlarged = 1.0
+    if absent != curvature.absent:
+        enlarged = curvature.rows / max(sums.rows, curvature.rows / _MOST_ENLARGED)
+    gradient = Gradient(
+        at=state.predictor.coefficients,
+        values=tuple(np.asarray(sums.main * enlarged).tolist()),
+        noise=noise * enlarged,
+        squares=sums.squares * enlarged,
+        enlarged=enlarged,
+    )
+    curvature = curvature.model_copy(update={"gradients": (*curvature.gradients, gradient)})
+    return state.model_copy(update={"curvature": curvature})

@@ -1,0 +1,47 @@
+"""Estimate before a fit what its noise will cost. ``benchmarks.fits.coverage`` compares this with simulations."""
+
+from __future__ import annotations
+
+import math
+
+from fedbus.agents.core.fits.noisy.fit import NoisyFit
+from fedbus.agents.core.fits.noisy_plan import SHARES
+from fedbus.agents.core.fits.study import Study
+
+HELD_OUT_SHARE = 0.2
+"""The share of its rows that a site keeps for the scores."""
+_USUAL_VARIANCE = 0.05
+"""The variance of a residual, as a share of its squared bound: about that of a class that one row in 20 has."""
+_WEIGHTS_LOSS = 1.1
+"""Even without noise, errors are so much larger, because rows with unusual inputs weigh less."""
+
+
+def widening(fit: NoisyFit, study: Study, rows: float) -> float:
+    """Return roughly the factor by which noise enlarges the errors of the effects, for so many training rows."""
+    effects = study.outputs * (1 + sum(max(1, len(variable.levels) - 2) for variable in study.inputs))
+    # All effects share the bound of a row, and each of them gets the whole noise.
+    of_chance = max(rows, 1) * _USUAL_VARIANCE / effects
+    of_noise = fit.noise_in(SHARES[fit.exact.name].late_steps) ** 2
+    return _WEIGHTS_LOSS * math.sqrt(1 + of_noise / of_chance)
+
+
+def exact_rows(fit: NoisyFit, study: Study, rows: float) -> float:
+    """Return how many rows without noise tell as much as so many with it. Both include the held-out ones."""
+    return rows / widening(fit, study, rows * (1 - HELD_OUT_SHARE)) ** 2
+
+
+def cost_in_words(fit: NoisyFit, study: Study, rows: float) -> str:
+    """Return a clause on what the noise will cost if all sites together have so many rows."""
+    fewest = fit.fewest_rows(study) / (1 - HELD_OUT_SHARE)
+    if rows < fewest:
+        return f"{roughly(rows)} rows are too few for this noise, which needs about {roughly(fewest)}"
+    worth = exact_rows(fit, study, rows)
+    return (
+        f"{roughly(rows)} rows with this noise tell roughly as much as {roughly(worth)} without it, so the errors of "
+        f"the effects are {math.sqrt(rows / worth):.1f} times as large"
+    )
+
+
+def roughly(rows: float) -> str:
+    """Return a number of rows with two digits that count."""
+    return f"{float(f'{rows:.2g}'):,.0f}"

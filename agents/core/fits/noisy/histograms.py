@@ -1,0 +1,155 @@
+"""Find the distribution of each variable from noisy counts. Each round moves a number's knots to its quantiles."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from decimal import Decimal
+
+import numpy as np
+
+from fedbus.agents.core.fits.algebra import dot
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.noisy_state import Histogram
+from fedbus.agents.core.fits.study import Variable
+
+_MOST_QUANTILES = 10
+MOST_KNOTS = _MOST_QUANTILES + 2
+"""A knot beyond each end comes in addition."""
+_FEWEST_KNOTS = 4
+_FIRST_KNOTS = (-3.0, -1.5, -0.5, 0.0, 0.5, 1.0, 2.0, 4.0)
+"""In spreads from the schema's centre. Long tails are usually on the right."""
+_COMMON_VALUES = (0.0, 1.0)
+"""Many rows have exactly these numbers, so each replaces the first knot that is nearest to it."""
+_CLEAR_KNOT = 1.5
+_CLEAR_GAPS = 2.0
+_CLEAR_LEVEL = 1.0
+"""A count is taken for real above so many deviations of its noise. Most columns have no gaps, so these need more."""
+_ROWS_PER_KNOT = 4.0
+"""The rows that a new knot should have, in deviations of the noise."""
+_ROUNDING_SHARE = 0.5
+"""A knot is rounded to a power of ten below this share of the distance to its neighbours."""
+
+
+def has_fixed_knots(variable: Variable) -> bool:
+    """Return whether the schema names all values of a variable."""
+    return bool(variable.levels) or variable.is_yes_no
+
+
+def first_histogram(variable: Variable) -> Histogram:
+    """Return the knots of the first round, which follow from the schema."""
+    if has_fixed_knots(variable):
+        return Histogram(knots=tuple(range(len(variable.levels) or 2)))
+    knots = variable.centre + variable.spread * np.array(_FIRST_KNOTS)
+    for value in reversed(_COMMON_VALUES):
+        if knots[0] < value < knots[-1]:
+            knots[np.abs(knots - value).argmin()] = value
+    return Histogram(knots=_rounded(knots))
+
+
+def split_counts(total: Floats, asked: Sequence[Histogram]) -> list[Floats]:
+    """Return the counts of each variable in the total of a round."""
+    ends = np.cumsum([len(histogram.knots) + 1 for histogram in asked])
+    return np.split(total * math.sqrt(len(asked)), ends[:-1])
+
+
+def rows_in(counts: Sequence[Floats]) -> float:
+    """Return the number of rows. Each variable counts them all, and one with few knots has less noise."""
+    weights = [1 / len(own) for own in counts]
+    return math.fsum(math.fsum(own) / len(own) for own in counts) / math.fsum(weights)
+
+
+def averaged(asked: Histogram, counts: Floats, rounds: int) -> Histogram:
+    """Return the mean counts of so many rounds with the same knots, of which ``counts`` is the last."""
+    earlier = np.array(asked.counts or counts)
+    return Histogram(knots=asked.knots, counts=tuple(earlier + (counts - earlier) / rounds))
+
+
+def clear_levels(histogram: Histogram, noise: float) -> Histogram:
+    """Set the counts to 0 that may be mere noise. The largest one stays."""
+    counts = np.array(histogram.counts[:-1])
+    clear = np.where(counts > _CLEAR_LEVEL * noise, counts, 0.0)
+    clear[counts.argmax()] = max(counts.max(), noise)
+    return Histogram(knots=histogram.knots, counts=(*clear, _clear_gaps(histogram.counts[-1], noise)))
+
+
+def _clear_gaps(count: float, noise: float) -> float:
+    return count if count > _CLEAR_GAPS * noise else 0.0
+
+
+def clear_knots(asked: Histogram, counts: Floats, noise: float) -> Histogram:
+    """Keep the knots of a number that clearly have rows, and at least two."""
+    filled = counts[:-1]
+    fullest = int(filled.argmax())
+    is_kept = filled > _CLEAR_KNOT * noise
+    is_kept[fullest] = True
+    if np.count_nonzero(is_kept) == 1:
+        is_neighbour = np.abs(np.arange(len(filled)) - fullest) == 1
+        is_kept[np.where(is_neighbour, filled, -np.inf).argmax()] = True
+    kept = filled[is_kept].clip(min=noise / 2)
+    return Histogram(knots=tuple(np.array(asked.knots)[is_kept]), counts=(*kept, _clear_gaps(counts[-1], noise)))
+
+
+def refined(histogram: Histogram, noise: float, most_knots: int) -> Histogram:
+    """Return the knots of the next round: quantiles that lie a little denser in the tails."""
+    if len(histogram.knots) < 2:
+        return Histogram(knots=histogram.knots)
+    affordable = int(math.fsum(histogram.counts[:-1]) / (_ROWS_PER_KNOT * noise))
+    count = min(max(affordable, _FEWEST_KNOTS), _MOST_QUANTILES, most_knots)
+    even = np.arange(count) / (count - 1)
+    ranks = ranks_of(histogram)
+    wanted = ((even + smooth_step(even)) / 2).clip(ranks[0], ranks[-1])
+    # The last bits of ``np.interp`` depend on the processor.
+    above = ranks.searchsorted(wanted).clip(min=1)
+    weights = (wanted - ranks[above - 1]) / (ranks[above] - ranks[above - 1])
+    knots = np.array(histogram.knots)
+    quantiles = knots[above - 1] * (1 - weights) + knots[above] * weights
+    beyond = [*_beyond_ends(histogram, noise)][: most_knots - count]
+    return Histogram(knots=_rounded(np.append(quantiles, beyond)))
+
+
+def _beyond_ends(histogram: Histogram, noise: float) -> Iterator[float]:
+    """Yield a knot beyond each end that may hide a tail. A curve is flat there, which would bias its end."""
+    _, deviation = moments_of(histogram)
+    counts = histogram.counts[:-1]
+    for end, direction in ((-1, 1), (0, -1)):
+        knot = histogram.knots[end]
+        if counts[end] > _ROWS_PER_KNOT * noise and knot not in _COMMON_VALUES:
+            further = knot + direction * deviation
+            # Amounts and counts are not negative.
+            yield max(further, 0.0) if knot > 0 else further
+
+
+def smooth_step(fractions: Floats) -> Floats:
+    """Return a cubic that rises from 0 to 1 nearly as half a wave of a cosine does, with the same bits everywhere."""
+    return fractions * fractions * (3 - 2 * fractions)
+
+
+def _rounded(knots: Floats) -> tuple[float, ...]:
+    """Round knots, so that reports have short numbers, and whole numbers often lie on a knot."""
+    knots = np.unique(knots)
+    if len(knots) < 2:
+        return tuple(knots)
+    distances = np.gradient(knots)
+    decimals = [-Decimal(distance * _ROUNDING_SHARE).adjusted() for distance in distances]
+    # Adding 0.0 turns -0.0 into 0.0.
+    return tuple(sorted({round(knot, digits) + 0.0 for knot, digits in zip(knots.tolist(), decimals, strict=True)}))
+
+
+def shares_of(counts: Sequence[float]) -> Floats:
+    """Return counts as shares of their sum."""
+    return np.array(counts) / math.fsum(counts)
+
+
+def ranks_of(histogram: Histogram) -> Floats:
+    """Return for each knot the share of the numbers below it."""
+    shares = shares_of(histogram.counts[:-1])
+    return shares.cumsum() - shares / 2
+
+
+def moments_of(histogram: Histogram) -> tuple[float, float]:
+    """Return roughly the mean and the standard deviation of the numbers."""
+    shares = shares_of(histogram.counts[:-1])
+    knots = np.array(histogram.knots)
+    mean = dot(shares, knots)
+    return mean, math.sqrt(dot(shares, np.square(knots - mean)))

@@ -1,0 +1,90 @@
+"""Turn the last state of a fit with noise into a model and a result like those of an exact fit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from fedbus.agents.core.fits.algebra import applied, product
+from fedbus.agents.core.fits.description import LONGEST_NAME
+from fedbus.agents.core.fits.effects import Estimates, effects_from
+from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.interface import Floats, Solved
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.noisy.design import Design
+from fedbus.agents.core.fits.noisy.histograms import has_fixed_knots
+from fedbus.agents.core.fits.noisy_state import NoisyState
+from fedbus.agents.core.fits.notes import predicted_in_words
+from fedbus.agents.core.fits.study import MISSING, Study
+from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.core.schemas.fits import Characteristic, FitResult, RowsDescription
+from fedbus.data.wording import quoted, some_of
+
+_SHOWN_NAMES = 20
+
+
+def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Floats, privacy: str) -> Solved:
+    """Return the result. ``covariance`` is that of the state's coefficients, and ``privacy`` describes the noise."""
+    assert state.predictor is not None
+    study = design.study
+    conversion = design.to_basis(state.predictor)
+    coefficients = applied(conversion, np.array(state.predictor.coefficients))
+    coefficients[0] += state.predictor.centre
+    estimates = Estimates(coefficients, product(conversion, product(covariance, conversion.T)), fit.is_for_estimates)
+
+    standardised = coefficients / study.label.spread
+    standardised[0] -= study.label.centre / study.label.spread
+    model = TableModel(
+        fit=fit.name,
+        study=study,
+        basis=design.basis,
+        coefficients=tuple(standardised),
+        has_converged=True,
+        noisy=state.model_copy(update={"curvature": None}),
+    )
+    are_flags = [histogram.knots == (0, 1) for histogram in state.histograms]
+    result = FitResult(
+        title=f"{fit.title(study)} of {study.label.name}",
+        method=_method(design, state.predictor.reach, privacy),
+        family=study.family,
+        classes=study.label.levels,
+        ratio=family_of(study).ratio,
+        predicts=predicted_in_words(study),
+        description=RowsDescription(rows=round(state.rows), incomplete=0, lines=tuple(_lines(study, state))),
+        effects=tuple(effects_from(model, estimates, np.flatnonzero(are_flags).tolist())),
+        notes=tuple(_notes(design, state)),
+    )
+    return Solved(model.to_bytes(), result=result)
+
+
+def _method(design: Design, reach: float, privacy: str) -> str:
+    classes = design.study.label.levels
+    if classes:
+        model = f"Logistic regression on the training rows, with the reference class {quoted(classes[0])}."
+    else:
+        model = f"Huber's regression on the training rows, in which a residual counts up to ±{reach:.3g}."
+    return f"{model} {design.method} Rows with unusual inputs weigh less. {privacy} The intervals include the noise."
+
+
+def _lines(study: Study, state: NoisyState) -> Iterator[Characteristic]:
+    """Yield the counts of categories and of gaps. The histograms are too rough for the mean of a number."""
+    *inputs, label = zip(study.variables, state.histograms, strict=True)
+    for variable, histogram in (label, *inputs):
+        names = map(variable.text, histogram.knots) if has_fixed_knots(variable) else ()
+        counts = [*zip(names, histogram.counts, strict=False), (MISSING, histogram.counts[-1])]
+        for level, count in counts:
+            if rows := round(min(count, state.rows)):
+                yield Characteristic(column=variable.name[:LONGEST_NAME], level=level[:LONGEST_NAME], rows=rows)
+
+
+def _notes(design: Design, state: NoisyState) -> Iterator[str]:
+    yield (
+        "All counts and scores have noise, so they do not add up, and small counts are missing. The score of all sites "
+        "is the mean of their own scores."
+    )
+    if state.missed:
+        yield f"Some or all rounds went on without {some_of(state.missed, _SHOWN_NAMES)}."
+    used = {term.input for term in design.basis.terms}
+    if unused := [variable.name for index, variable in enumerate(design.study.inputs) if index not in used]:
+        yield f"The model leaves out columns that show only one value in the noise: {some_of(unused, _SHOWN_NAMES)}."

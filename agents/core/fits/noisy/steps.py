@@ -1,0 +1,89 @@
+"""Step towards the optimum with noisy gradients, and estimate the coefficients from their average.
+
+Near the optimum b, the gradient at c is H (b - c), plus the chance of the rows with the variance φ H, plus noise with
+the variance s². With a prior of the variance t², the best estimate has the penalty (φ + s² / H) / t². So it is shrunk
+most in those directions in which the noise hides the rows.
+"""
+
+from __future__ import annotations
+
+import math
+
+import numpy as np
+
+from fedbus.agents.core.fits.algebra import applied, dot, inverse, product
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.noisy.answers import SIDE_WEIGHT, symmetric_of
+from fedbus.agents.core.fits.noisy.design import Design
+from fedbus.agents.core.fits.noisy_state import Curvature
+
+_STEP_LENGTH = 0.7
+_MOMENTUM = 0.5
+"""With these two, the steps converge even where the true Hessian is four times the estimate."""
+_DAMPING = 0.5
+"""Steps add this share of the noise's largest eigenvalue to the Hessian, which the noise may have made too small."""
+_MOST_DAMPING = 3.0
+"""They add at most so many times its diagonal. The rest of the way to a small feature's effect would be too slow."""
+_SETTLING_STEPS = 2
+"""So many steps after a Hessian weigh less in the average, because they may be far from the optimum."""
+_SMALLEST_DISPERSION = 1e-3
+
+
+class Steps:
+    """The steps since a Hessian.
+
+    Args:
+        planned: the number of gradients that will follow this Hessian.
+    """
+
+    def __init__(self, design: Design, curvature: Curvature, planned: int) -> None:
+        self._design = design
+        self._curvature = curvature
+        self._gradients = curvature.gradients
+        self._hessian = symmetric_of(np.array(curvature.hessian))
+        self._identity = np.eye(len(self._hessian))
+        weights = np.minimum(np.arange(1, len(self._gradients) + 1), _SETTLING_STEPS + 1)
+        self._weights = weights / weights.sum()
+        noises = self._weights * [gradient.noise for gradient in self._gradients]
+        self._noise_variance = dot(noises, noises)
+        self._dispersion = self._dispersion_of_rows()
+
+        final_variance = self._noise_variance * len(self._gradients) / planned
+        shrinkage = self._dispersion * self._identity + final_variance * inverse(self._hessian)
+        self._penalty = shrinkage / np.outer(design.prior(), design.prior())
+        damping = np.minimum(_DAMPING * curvature.noise, _MOST_DAMPING * self._hessian.diagonal())
+        self._solver = inverse(self._hessian + self._penalty + np.diag(damping))
+
+    def _dispersion_of_rows(self) -> float:
+        """Return φ, rather too large than too small. The weights of the rows are at most 1, and only lower it."""
+        enlarged = max(1.0, *(gradient.enlarged for gradient in self._gradients))
+        if self._design.study.label.levels:
+            return enlarged
+        squares = dot(self._weights, np.array([gradient.squares for gradient in self._gradients]))
+        uncertainty = math.sqrt(self._noise_variance) / SIDE_WEIGHT
+        mean_square = (max(squares, 0.0) + uncertainty) / self._curvature.rows
+        return enlarged * min(max(mean_square, _SMALLEST_DISPERSION), 1.0)
+
+    def _change(self, at: Floats, gradient: Floats) -> Floats:
+        return applied(self._solver, gradient - applied(self._penalty, at))
+
+    def next_coefficients(self) -> Floats:
+        """Return the coefficients at which to measure the next gradient."""
+        last = self._gradients[-1]
+        at = np.array(last.at)
+        last_move = at - np.array(self._gradients[-2:][0].at)
+        return np.asarray(at + _MOMENTUM * last_move + _STEP_LENGTH * self._change(at, np.array(last.values)))
+
+    def estimate(self) -> Floats:
+        """Return the coefficients after a full step from the mean of the steps, with the mean of their gradients."""
+        at = applied(np.transpose([gradient.at for gradient in self._gradients]), self._weights)
+        mean = applied(np.transpose([gradient.values for gradient in self._gradients]), self._weights)
+        return at + self._change(at, mean)
+
+    def covariance(self) -> Floats:
+        """Return the uncertainty of ``estimate``, from the chance of the rows, the noise and the shrinkage."""
+        hessian = self._design.cautious(self._hessian, self._curvature.noise)
+        of_gradient = self._dispersion * hessian + self._noise_variance * self._identity
+        information = product(hessian, product(inverse(of_gradient), hessian))
+        prior = self._design.prior() * self._design.interval_prior
+        return inverse(information + np.diag(1 / (prior * prior)))

@@ -1,0 +1,132 @@
+"""Define what a fit with noise keeps in its model. Sites read it, so its limits keep all their arithmetic finite."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import Annotated, Self
+
+from pydantic import AfterValidator, Field, NonNegativeInt, model_validator
+
+from fedbus.agents.core.fits.noisy_plan import COUNT_ROUNDS, ROUNDS
+from fedbus.agents.core.fits.study import Study
+from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
+from fedbus.bus.schemas.values import Frozen
+
+LARGEST_NUMBER = 1e40
+"""Above float32, to which the readers of tables limit a cell."""
+LARGEST_FACTOR = 1e6
+"""Far above any honest feature or coefficient."""
+Number = Annotated[float, Field(ge=-LARGEST_NUMBER, le=LARGEST_NUMBER)]
+Factor = Annotated[float, Field(ge=-LARGEST_FACTOR, le=LARGEST_FACTOR)]
+
+
+def _ascending(knots: tuple[float, ...]) -> tuple[float, ...]:
+    # In a list without order, the search for one row's place would depend on the row before it.
+    if any(low >= high for low, high in pairwise(knots)):
+        raise ValueError("knots ascend")
+    return knots
+
+
+Knots = Annotated[tuple[Number, ...], Field(min_length=1, max_length=MAX_COEFFICIENTS), AfterValidator(_ascending)]
+
+
+class Histogram(Frozen):
+    """The rows at each knot of a variable, and then those with a gap. The knots of categories are their indices.
+
+    A number between two knots counts for both, by its distance. ``counts`` is empty until the sites have answered.
+    """
+
+    knots: Knots
+    counts: tuple[float, ...] = ()
+
+
+class Features(Frozen):
+    """The features of one input. Each has a value at each knot and a last one for gaps, and is straight in between."""
+
+    input: NonNegativeInt
+    knots: Knots
+    values: tuple[tuple[Factor, ...], ...] = Field(min_length=1)
+
+    @model_validator(mode="after")
+    def _has_all_values(self) -> Self:
+        if any(len(feature) != len(self.knots) + 1 for feature in self.values):
+            raise ValueError("a feature has a value for each knot, and one for gaps")
+        return self
+
+
+class Predictor(Frozen):
+    """The model at which sites compute their sums.
+
+    Attributes:
+        constant: the first feature of each row, which the intercept multiplies.
+        coefficients: those of all features for each output, one output after the other.
+        centre, reach: a quantity is measured from this centre in this unit, and residuals beyond 1 count as 1.
+        hessian_scale: multiplies the Hessian, so that a typical row nearly fills its bound.
+    """
+
+    constant: Factor
+    features: tuple[Features, ...]
+    coefficients: tuple[Factor, ...] = Field(max_length=MAX_COEFFICIENTS)
+    centre: Number = 0.0
+    reach: float = Field(default=1.0, ge=1 / LARGEST_NUMBER, le=LARGEST_NUMBER)
+    hessian_scale: float = Field(gt=0, le=LARGEST_FACTOR)
+
+    @property
+    def width(self) -> int:
+        """The number of features."""
+        return 1 + sum(len(features.values) for features in self.features)
+
+
+class Gradient(Frozen):
+    """A noisy gradient.
+
+    Attributes:
+        at: the coefficients at which it was measured.
+        noise: the standard deviation of the noise in each value.
+        squares: the sum of the squared residuals.
+        enlarged: the factor that has brought all these to the rows of the Hessian, if other sites have answered.
+    """
+
+    at: tuple[float, ...]
+    values: tuple[float, ...]
+    noise: float
+    squares: float
+    enlarged: float
+
+
+class Curvature(Frozen):
+    """The newest Hessian as a triangle, without most of its noise, and the gradients since then.
+
+    Attributes:
+        noise: the largest eigenvalue that the noise had.
+        rows, absent: the number of its rows, and the sites that it lacks.
+    """
+
+    hessian: tuple[float, ...]
+    noise: float
+    rows: float
+    absent: tuple[str, ...]
+    gradients: tuple[Gradient, ...] = ()
+
+
+class NoisyState(Frozen):
+    """A fit with noise after ``stage`` rounds. ``missed`` has the sites that were absent in any of them."""
+
+    stage: int = Field(ge=0, le=ROUNDS)
+    histograms: tuple[Histogram, ...]
+    rows: float = 0.0
+    missed: tuple[str, ...] = ()
+    predictor: Predictor | None = None
+    curvature: Curvature | None = None
+
+    def check(self, study: Study) -> None:
+        """Raise ValueError unless the state fits a study. No later error can then depend on a site's rows."""
+        if len(self.histograms) != len(study.variables):
+            raise ValueError("each variable has one histogram")
+        if self.stage < COUNT_ROUNDS:
+            return
+        predictor = self.predictor
+        if predictor is None or len(predictor.coefficients) != predictor.width * study.outputs:
+            raise ValueError("the features have another number of coefficients")
+        if any(features.input >= len(study.inputs) for features in predictor.features):
+            raise ValueError("a feature has no input")

@@ -1,0 +1,144 @@
+"""Fit a new run to the privacy budgets that its sites have stated, and say what the noise will cost.
+
+This only spares the coordinator a run that would stall. Each site enforces its budget itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from statistics import mean, median
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.fits.model import read_model
+from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
+from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.study import Study, study_of
+from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable
+from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas.fits import MIN_ROW_EPSILON
+from fedbus.agents.core.schemas.real_users import SiteState
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.run_sources import RunObjects, SiteSources
+from fedbus.artifacts.manifest import TRAINABLE
+from fedbus.bus.interface import Objects
+from fedbus.data.dataset import DatasetManifest
+from fedbus.data.sites.summary import Summary
+from fedbus.data.wording import listed
+
+
+class SiteBudgets:
+    """The budgets of those sites that have one, and the numbers of rows as far as summaries tell them."""
+
+    def __init__(self, states: Sequence[SiteState], rows: Sequence[float]) -> None:
+        self._sites = len(states)
+        self._budgets = {state.site: state.budget for state in states if state.budget}
+        self._rows = rows
+
+    @classmethod
+    async def of(cls, states: Sequence[SiteState], objects: Objects) -> SiteBudgets:
+        """Return the budgets of these sites."""
+        rows: list[float] = []
+        for state in states:
+            if state.budget and state.budget.rows is not None:
+                rows.append(state.budget.rows)
+            elif state.summary:
+                with suppress(ValidationError):
+                    summary = Summary.model_validate_json(await objects.get(state.summary))
+                    rows.append(summary.training_examples / (1 - HELD_OUT_SHARE))
+        return cls(states, rows)
+
+    @property
+    def _left(self) -> float:
+        return min(budget.left for budget in self._budgets.values())
+
+    @property
+    def _all_rows(self) -> float:
+        """The rows of all sites, if those without a summary are like the others."""
+        return mean(self._rows) * self._sites
+
+    def settled(self, config: RunConfig) -> RunConfig:
+        """Return the settings with the noise that the sites need. Raise WrongUsageError if one would refuse the run."""
+        if not self._budgets:
+            return config
+        if not config.fit:
+            raise WrongUsageError(
+                f"the privacy budget of {listed(self._budgets)} allows only a linear or an additive model",
+                hint="add `sources.model=additive`, or choose other `sites`",
+            )
+        epsilon = config.row_epsilon or max(self._left, MIN_ROW_EPSILON)
+        if short := [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < epsilon]:
+            remedy = (
+                f"use `row_epsilon={self._left:g}`" if self._left >= MIN_ROW_EPSILON else "ask for a larger --epsilon"
+            )
+            raise WrongUsageError(
+                f"the run needs ε = {epsilon:g}, and less of the privacy budget is left at {listed(short)}",
+                hint=f"{remedy}, or choose other `sites`",
+            )
+        agreed = min(budget.share_noise for budget in self._budgets.values())
+        sharing = min(agreed, config.share_noise or agreed)
+        return config.model_copy(update={"row_epsilon": epsilon, "share_noise": sharing if sharing > 1 else None})
+
+    def notices(self, fit: NoisyFit, study: Study) -> Iterator[Notice]:
+        """Yield what a fit spends, and what its noise costs. Raise FedbusError if it would fail."""
+        fit.start(study)
+        who = f"{fit.sharing} sites together add" if fit.sharing > 1 else "Each site adds"
+        yield Notice(f"{who} noise for ε = {fit.epsilon:g}, in {len(fit.stages)} rounds. Only the last gets scores.")
+        if self._budgets:
+            after = epsilon_affordable(cost_of(self._left) - cost_of(fit.epsilon))
+            if after >= MIN_ROW_EPSILON:
+                yield Notice(f"After this run, a further one can have `row_epsilon={after:g}`.")
+            else:
+                yield Notice("This run uses up a site's privacy budget. A smaller `row_epsilon` would keep some.", True)
+        if not self._rows:
+            yield Notice("No site has sent a summary, so the cost of the noise is unknown.", True)
+            return
+        forecast = cost_in_words(fit, study, self._all_rows)
+        if self._all_rows * (1 - HELD_OUT_SHARE) < fit.fewest_rows(study):
+            raise WrongUsageError(forecast, hint="use fewer columns, a larger `row_epsilon`, or shared noise")
+        yield Notice(f"About {forecast}.")
+        if exact_rows(fit, study, self._all_rows) < (usual := median(self._rows)):
+            yield Notice(
+                f"A site with {roughly(usual)} rows may do as well alone. Fewer columns need less noise.", True
+            )
+
+    def advice(self, dataset: DatasetManifest) -> Iterator[str]:
+        """Yield the lines that go with a new schema: what to check, and what one study or two would get."""
+        yield (
+            f"noise hides rare values at {listed(self._budgets)}: check the classes (--classes names them), and add "
+            "missing categories to the file"
+        )
+        if dataset.table is None or not self._rows or self._left < MIN_ROW_EPSILON:
+            return
+        study = study_of(dataset.table, dataset.scaling)
+        half = epsilon_affordable(cost_of(self._left) / 2)
+        for epsilon, part in ((self._left, "all the budget that is left, and is the default"), (half, "half of it")):
+            if epsilon >= MIN_ROW_EPSILON:
+                forecast = cost_in_words(NoisyFit(fit_named("additive"), epsilon, self._sites), study, self._all_rows)
+                yield f"--row-epsilon {epsilon:g} spends {part}: {forecast}"
+
+
+async def within_budgets(
+    run: PreparedRun, states: Sequence[SiteState], objects: Objects
+) -> tuple[PreparedRun, list[Notice]]:
+    """Return a run with the noise that these sites need, and its notices. Raise FedbusError if it cannot work."""
+    budgets = await SiteBudgets.of(states, objects)
+    run = replace(run, config=budgets.settled(run.config))
+    fit = noisy_fit_of(run.config)
+    base_model = fit and await _base_model(run, objects)
+    if not (fit and base_model):
+        return run, []
+    return run, [*budgets.notices(fit, read_model(base_model).study)]
+
+
+async def _base_model(run: PreparedRun, objects: Objects) -> bytes | None:
+    sources = run.sources
+    if isinstance(sources, SiteSources):
+        return (sources.artifacts / sources.manifest.files[TRAINABLE].path).read_bytes()
+    ref = await objects.info(sources.base_model) if isinstance(sources, RunObjects) else None
+    return await objects.get(ref) if ref else None

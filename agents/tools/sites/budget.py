@@ -1,0 +1,168 @@
+"""Keep a site's privacy budget in its folder. Each answer is paid for on the disk before it gets its noise."""
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+from pathlib import Path
+from typing import Self
+
+from pydantic import BaseModel, Field, ValidationError
+
+from fedbus.agents.core.privacy.masks import RandomBytes
+from fedbus.agents.core.privacy.row_budget import best_guess, cost_of, epsilon_affordable, epsilon_spent
+from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON
+from fedbus.agents.core.schemas.real_users import SiteBudget
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.bus.process.files import write_atomically
+
+BUDGET = ".budget"
+"""The folder in a site's folder that has the ledger, and the summaries that were drawn."""
+ROUNDING = 1 + 1e-9
+"""The shares of a cost may add up to so much more than it. The margin of the noise covers that."""
+
+
+class Account(BaseModel):
+    """What a study or a summary has cost.
+
+    Attributes:
+        unshared: what it has cost if the sites that shared its noise have added none.
+        seed: decides which rows the study holds out.
+        versions: the digests of the files on which it has answered.
+        is_scored: whether its held-out rows have been used. It then gets no further answer.
+        rows: the noisy number of rows in a summary.
+    """
+
+    name: str
+    cost: float = Field(default=0.0, ge=0, allow_inf_nan=False)
+    unshared: float = Field(default=0.0, ge=0, allow_inf_nan=False)
+    seed: int = 0
+    versions: frozenset[str] = frozenset()
+    is_scored: bool = False
+    rows: int | None = None
+
+
+class Ledger(BaseModel):
+    """The whole budget, and the accounts by a key that differs between studies of the same name."""
+
+    epsilon: float = Field(ge=MIN_ROW_EPSILON, le=MAX_ROW_EPSILON)
+    accounts: dict[str, Account]
+
+    @classmethod
+    def of_site(cls, folder: Path) -> Self | None:
+        """Return the ledger in a site's folder, if it has one. Raise WrongUsageError if that is damaged."""
+        path = _ledger_file(folder)
+        try:
+            return cls.model_validate_json(path.read_bytes())
+        except FileNotFoundError:
+            return None
+        except (ValidationError, OSError):
+            hint = "restore its newest version; without it, the site cannot know how much it has revealed"
+            raise WrongUsageError(f"cannot read the privacy budget in {path.absolute()}", hint=hint) from None
+
+    @property
+    def cost(self) -> float:
+        """The cost of all answers so far."""
+        return math.fsum(account.cost for account in self.accounts.values())
+
+    def share_of(self, name: str) -> float:
+        """Return the share of the whole budget that the studies of this name have spent."""
+        costs = [account.cost for account in self.accounts.values() if account.name == name]
+        return math.fsum(costs) / cost_of(self.epsilon)
+
+    def in_words(self) -> list[str]:
+        """Return what is spent, what is left, and what the budget promises."""
+        whole = cost_of(self.epsilon)
+        left = min(self.epsilon, epsilon_affordable(whole - self.cost))
+        rest = f"a further study can have ε = {left:g}" if left >= MIN_ROW_EPSILON else "no further study is possible"
+        lines = [
+            f"privacy budget: ε = {self.epsilon:g} for each row (δ = 1e-5); {self.cost / whole:.0%} of it is spent, "
+            f"which is ε = {epsilon_spent(self.cost):.2f}; {rest}",
+            "with the whole budget, somebody who knows all other rows can guess a yes or no of one row in at most "
+            f"{best_guess(max(whole, self.cost)):.0%} of all cases, and without this site's answers in 50%",
+        ]
+        unshared = math.fsum(account.unshared for account in self.accounts.values())
+        if unshared > self.cost * ROUNDING:
+            lines.append(f"if the other sites or the helper have cheated, ε = {epsilon_spent(unshared):.2f} is spent")
+        return lines
+
+
+def _ledger_file(folder: Path) -> Path:
+    return folder / BUDGET / "ledger.json"
+
+
+class Budget:
+    """The budget of a running site. Several threads may use it, but only the process that has locked the folder.
+
+    Attributes:
+        share_noise: the most sites that may add a study's noise together.
+        random_bytes: the source of all noise. Only simulations replace it.
+        rows: the exact number of rows when the site last read its data. It never leaves.
+    """
+
+    def __init__(
+        self, folder: Path, epsilon: float, share_noise: int = 1, random_bytes: RandomBytes = os.urandom
+    ) -> None:
+        self.folder = folder
+        self.epsilon = epsilon
+        self.share_noise = share_noise
+        self.random_bytes = random_bytes
+        self.rows = 0
+        self.lock = threading.RLock()
+        self._reserved: dict[str, float] = {}
+        self.ledger = self._read()
+
+    def _read(self) -> Ledger:
+        stored = Ledger.of_site(self.folder)
+        return Ledger(epsilon=self.epsilon, accounts=stored.accounts if stored else {})
+
+    def keep(self) -> None:
+        """Store the size of the budget, so that a restart cannot forget it. Call it once the folder is locked."""
+        self._write(self._read())
+
+    def _write(self, ledger: Ledger) -> None:
+        path = _ledger_file(self.folder)
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        write_atomically(path, ledger.model_dump_json(indent=1).encode())
+        self.ledger = ledger
+
+    def available(self, key: str = "") -> float:
+        """Return the most that an account may cost in all, beside the others and what these have reserved."""
+        with self.lock:
+            claims = {other: account.cost for other, account in self.ledger.accounts.items()}
+            for other, cost in self._reserved.items():
+                claims[other] = max(cost, claims.get(other, 0.0))
+        claims.pop(key, None)
+        return cost_of(self.epsilon) * ROUNDING - math.fsum(claims.values())
+
+    def reserve(self, key: str, cost: float) -> bool:
+        """Set a study's whole cost aside if that is left, so that two studies do not both run out halfway."""
+        with self.lock:
+            if cost > self.available(key):
+                return False
+            self._reserved[key] = cost
+            return True
+
+    def release(self, key: str) -> None:
+        """Free the part of a reservation that was not spent."""
+        with self.lock:
+            self._reserved.pop(key, None)
+
+    def pay(self, key: str, account: Account) -> bool:
+        """Store an account with its new cost, and return True. Return False if the budget does not allow that."""
+        with self.lock:
+            if account.cost > self.available(key):
+                return False
+            self._write(Ledger(epsilon=self.epsilon, accounts={**self.ledger.accounts, key: account}))
+            return True
+
+    def status(self) -> SiteBudget:
+        """Return what the coordinator may know."""
+        counts = [account.rows for account in self.ledger.accounts.values() if account.rows is not None]
+        return SiteBudget(
+            epsilon=self.epsilon,
+            left=min(self.epsilon, epsilon_affordable(self.available())),
+            rows=counts[-1] if counts else None,
+            share_noise=self.share_noise,
+        )

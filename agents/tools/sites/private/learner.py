@@ -1,0 +1,158 @@
+"""Answer and score the models of a fit with noise at a site."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from fedbus.agents.core.fits.interface import UNIT
+from fedbus.agents.core.fits.local import fitted_alone
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.noisy.fit import state_of
+from fedbus.agents.core.fits.noisy.scores import bounded_scores, scores_in
+from fedbus.agents.core.fits.noisy_plan import ROUNDS
+from fedbus.agents.core.fits.study import study_of
+from fedbus.agents.core.fits.threads import one_thread
+from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
+from fedbus.agents.core.privacy.masks import blank_metrics
+from fedbus.agents.core.privacy.row_budget import deviation_for
+from fedbus.agents.core.privacy.seals import verified
+from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.real_users import Problem, UserSums
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.fit_examples import score_sums
+from fedbus.agents.tools.sites.budget import Budget
+from fedbus.agents.tools.sites.fits.learner import checked_model
+from fedbus.agents.tools.sites.fits.reading import read_rows
+from fedbus.agents.tools.sites.fits.rows import guarded_rows
+from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.agents.tools.sites.participant import Measured, Participant
+from fedbus.agents.tools.sites.private.reading import DividedRows, read_divided
+from fedbus.agents.tools.sites.private.releases import Releases
+from fedbus.agents.tools.sites.private.terms import admitted_fit
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.bus.schemas.values import Ref
+
+log = logging.getLogger(__name__)
+
+
+class NoisyLearner:
+    """A ``Learner`` that adds noise. A site without a budget gets one for this run, and keeps its rules."""
+
+    sizes = None, None
+
+    def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
+        self._setup = setup
+        self._fit = fit = admitted_fit(setup, run)
+        assert run.dataset.table is not None
+        self._study = study_of(run.dataset.table, run.dataset.scaling)
+        # This refuses a study beyond the limits before the site reads its table.
+        fit.start(self._study)
+        self._releases = Releases(setup.budget or Budget(run.folder, fit.epsilon), run, fit.epsilon, fit.sharing)
+        self.rows = self._all_usable_rows(run) if setup.budget else self._guarded_rows(run)
+        self._releases.reserve()
+
+    def _all_usable_rows(self, run: SiteRun) -> DividedRows:
+        """Apply no rule for rare values. With one, a tenth row would change what nine others add."""
+        training, held_out, version = read_divided(self._setup, run, self._study, self._releases.seed)
+        are_usable = self._fit.exact.are_usable
+        return DividedRows(training[are_usable(training)], held_out[are_usable(held_out)], version)
+
+    def _guarded_rows(self, run: SiteRun) -> DividedRows:
+        rows = guarded_rows(*read_rows(self._setup, run, self._study), self._fit.exact, self._setup.min_count)
+        if rows.shortage:
+            raise SiteProblemError(rows.shortage.code, rows.shortage.message, hint="join with --epsilon")
+        return DividedRows(rows.training, rows.held_out)
+
+    def model_in(self, parameters: Vector) -> TableModel:
+        """Return a model of the run. Raise SiteProblemError if it is one of another study."""
+        return checked_model(parameters, self._fit.exact.name, self._study)
+
+    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+        """Pay for the site's sums, and return them with noise."""
+        stage = state_of(self.model_in(parameters)).stage
+        if stage == ROUNDS:
+            raise SiteProblemError("many_steps", "the coordinator asks for a step after the last one")
+        sums = partial(self._fit.sums, self.rows.training, parameters.tobytes())
+        share = self._fit.stages[stage].share
+        answer = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
+        return Trained(NO_DELTA, 1, sums=answer)
+
+    def _question(self, spec: TaskSpec) -> str:
+        """Return what makes a task a repetition. Raise SiteProblemError if too few sites would share the noise."""
+        if self._fit.sharing == 1:
+            return spec.base_model.sha256
+        helpers = [*map(verified, spec.helpers)]
+        if not helpers or any(each.min_users < self._fit.sharing or each.max_staleness for each in helpers):
+            message = f"the helpers do not promise that each sum has {self._fit.sharing} sites"
+            raise SiteProblemError("own_noise", message, hint="ask the coordinator why")
+        # The same answer in two sums would show in their difference, with only a share of the noise.
+        return spec.model_dump_json()
+
+    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+        """Pay for the scores of the last model, and return them with noise."""
+        state = state_of(self.model_in(parameters))
+        if state.stage < ROUNDS or state.predictor is None:
+            return "last_only"
+        if self._setup.keeps_scores:
+            return "kept"
+        sums = partial(bounded_scores, state.predictor, self.rows.held_out)
+        answer = self._releases.of_held_out(f"scores of {task.spec.base_model.sha256}", self.rows.version, sums)
+        if answer is None:
+            return "kept"
+        scores = scores_in(answer / UNIT, deviation_for(self._releases.cost), state.predictor, self._study)
+        return UserSums(parts=(scores,)) if scores else "too_few"
+
+    def save(self, parameters: Vector, folder: Path) -> None:
+        """Add nothing, because the exported model is complete."""
+
+    def close(self) -> None:
+        """Free the part of the budget that the study has not spent."""
+        self._releases.close()
+
+
+class NoisyParticipant(Participant):
+    """A site in a fit with noise. It sends no count, doubt or duration, and sees its exact scores only itself."""
+
+    learner: NoisyLearner
+
+    @property
+    def joined(self) -> UserJoined:
+        """The event with which the site accepts the run."""
+        return UserJoined(run=self.run.started.run, user=self.run.site)
+
+    def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
+        """Answer a task."""
+        return replace(super().train(task, spec, check), metrics=blank_metrics("native"))
+
+    @one_thread()
+    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
+        """Score the last model with noise."""
+        event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
+        sums = self._held_out_sums(number, model, check)
+        if not isinstance(sums, UserSums):
+            return Measured(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
+        score = self._score(sums)
+        event = event.model_copy(update={"examples": sums.parts[0].examples, "score": score})
+        return Measured(SiteEvaluation(event=event, sums=sums), score)
+
+    @one_thread()
+    def own_scores(self, model: Ref) -> dict[str, Score]:
+        """Return the exact scores. The time and the errors of this depend on single rows, so it comes after the run."""
+        scores = {}
+        try:
+            together = self.learner.model_in(self.parameters(model))
+            scores["together"] = self._exact_score(together)
+            scores["alone"] = self._exact_score(fitted_alone(together, self.learner.rows.training))
+        except Exception as error:
+            log.info("%s: this site cannot compare the model with one of its own: %s", self.run.started.run, error)
+        return scores
+
+    def _exact_score(self, model: TableModel) -> Score:
+        assert isinstance(self.run.manifest, FitManifest)
+        rows = self.learner.rows.held_out
+        return self._score(UserSums(parts=(score_sums(self.run.manifest, rows, model.predictors(rows)),)))

@@ -1,0 +1,126 @@
+"""Read the table of a site with a privacy budget. No error here depends on a cell, because errors leave the site."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
+from fedbus.agents.core.fits.study import Rows, Study
+from fedbus.agents.tools.sites.encoder import write_own_schema
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.site_data import opened_data
+from fedbus.agents.tools.sites.table_fit import SCHEMA_HINT, with_columns
+from fedbus.data.sites.single_cells import cells_of, is_named_id, values_of
+from fedbus.data.sites.source import SiteSource
+from fedbus.data.tables.marks import NONE
+from fedbus.data.tables.notation import Notation
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, NumberColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.spellings import folded
+from fedbus.data.tables.table import Cells, Table
+from fedbus.data.wording import count_of, quoted
+
+
+class DividedRows(NamedTuple):
+    """A site's rows for a study, and a digest of the files that they come from."""
+
+    training: Rows
+    held_out: Rows
+    version: str = ""
+
+
+def tables_of(source: SiteSource, setup: SiteSetup) -> list[Table]:
+    """Return the site's table, and any separate held-out one. Raise SiteProblemError for other data."""
+    tables = []
+    for part in (source.data,) if source.held_out is None else (source.data, source.held_out):
+        if not _is_plain(part) or setup.data.is_dir():
+            message = f"--epsilon protects only a file with a plain table, and {setup.data} is none"
+            raise SiteProblemError("needs_noise", message, hint="name a table, such as a CSV or an Excel file")
+        assert isinstance(part, Table)
+        tables.append(part)
+    return tables
+
+
+def _is_plain(part: object) -> bool:
+    """Return whether each cell has one value. The columns of a sparse table would depend on single rows."""
+    if not isinstance(part, Table) or part.sparse:
+        return False
+    return all(isinstance(cells, Cells) or cells.ndim == 1 for cells in map(part.cells, part.columns))
+
+
+def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> DividedRows:
+    """Return all rows. A secret coin holds each one out, because a split by content depends on the whole table."""
+    schema = run.dataset.table
+    assert schema is not None
+    version = _digest_of_files(setup)
+    with opened_data(setup) as (source, _):
+        tables = tables_of(source, setup)
+        notation = source.contents.notation
+        rows, *separate = (Rows(study, np.array([*_columns(table, schema, notation, setup)])) for table in tables)
+        write_own_schema(setup, run, source, schema.model_copy(update=notation._asdict()))
+    if separate:
+        return DividedRows(rows, separate[0], version)
+    is_held_out = np.random.default_rng(seed).random(len(rows)) < HELD_OUT_SHARE
+    return DividedRows(rows[~is_held_out], rows[is_held_out], version)
+
+
+def _digest_of_files(setup: SiteSetup) -> str:
+    digests = []
+    for path in filter(None, (setup.data, setup.held_out)):
+        with path.open("rb") as file:
+            digests.append(hashlib.file_digest(file, "sha256").hexdigest())
+    return " ".join(digests)
+
+
+def _cells_by_column(
+    table: Table, schema: TableSchema, setup: SiteSetup
+) -> Iterator[tuple[Column | ClassLabel | QuantityLabel, Cells]]:
+    """Yield the inputs and the label. Raise SiteProblemError if the header lacks one, or shows that it has ids."""
+    columns = (*schema.columns, schema.label)
+    withheld = {folded(name) for name in table.columns if is_named_id(table, name)} - {*map(folded, setup.allowed)}
+    table = with_columns(table, [column.name for column in columns], setup)
+    for column in columns:
+        name = column.name
+        if folded(name) in withheld:
+            message = f"the run needs the column {quoted(name)}, but this site regards it as an id"
+            raise SiteProblemError("missing_column", message, hint="if it is harmless, add --allow", column=name)
+        if isinstance(column, NumberColumn) and column.width > 1:
+            message = f"the run needs several numbers in each cell of {quoted(name)}"
+            raise SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=name)
+        yield column, cells_of(table, name)
+
+
+def _columns(table: Table, schema: TableSchema, notation: Notation, setup: SiteSetup) -> Iterator[Floats]:
+    for column, cells in _cells_by_column(table, schema, setup):
+        yield values_of(column, cells, notation)
+
+
+def misfits(setup: SiteSetup, schema: TableSchema) -> list[str]:
+    """Return sentences on cells that do not fit a schema. They stay at the site, and nothing else depends on them."""
+    try:
+        with opened_data(setup) as (source, _):
+            by_column = _cells_by_column(tables_of(source, setup)[0], schema, setup)
+            found = [_misfit(column, cells, source.contents.notation) for column, cells in by_column]
+    except SiteProblemError as problem:
+        return [problem.message]
+    except Exception as error:
+        # An error that went on would tell the coordinator something about the data.
+        return [f"the site cannot compare them with the study: {error!r}"]
+    return [*filter(None, found)]
+
+
+def _misfit(column: Column | ClassLabel | QuantityLabel, cells: Cells, notation: Notation) -> str:
+    values = values_of(column, cells, notation)
+    if isinstance(column, CategoryColumn):
+        is_misfit = values == len(column.categories)
+        fate = 'count as "other"'
+    else:
+        is_misfit = np.isnan(values) & (cells.without(NONE).codes >= 0)
+        fate = "are left out" if isinstance(column, ClassLabel | QuantityLabel) else "count as gaps"
+    if not is_misfit.any():
+        return ""
+    return f"{column.name}: values that the study does not expect {fate} ({count_of(int(is_misfit.sum()), 'row')})"

@@ -1,0 +1,115 @@
+"""Let the answers of one study leave a site: pay for each, add its noise, and keep it in case it is asked again.
+
+Training rows and held-out rows are different rows, so both can spend the study's whole cost. That needs the same
+division in all answers, so a study whose files have changed gets no scores.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from pathlib import Path
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import Floats, Integers
+from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable, with_noise
+from fedbus.agents.tools.sites.budget import ROUNDING, Account, Budget
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
+from fedbus.bus.process.files import write_atomically
+
+_SEED_BYTES = 16
+
+
+def key_of(run: SiteRun) -> str:
+    """Return the key of a run's account. The name of its folder differs even between runs of the same name."""
+    return f"{run.started.run}/{run.folder.name}"
+
+
+def too_costly(budget: Budget, run: SiteRun) -> SiteProblemError:
+    """Return the error for a run that needs more than is left."""
+    left = epsilon_affordable(budget.available(key_of(run)))
+    return SiteProblemError(
+        "no_budget",
+        f"the run needs ε = {run.started.config.row_epsilon:g}, and this site has ε = {left:g} left",
+        hint="ask the coordinator for a smaller --row-epsilon; a larger --epsilon would weaken your promise",
+    )
+
+
+class Releases:
+    """The answers of a study with this ε, whose noise so many sites share."""
+
+    def __init__(self, budget: Budget, run: SiteRun, epsilon: float, sharing: int) -> None:
+        self._budget = budget
+        self._run = run
+        self._key = key_of(run)
+        self._sharing = sharing
+        self.cost = cost_of(epsilon)
+        seed = int.from_bytes(budget.random_bytes(_SEED_BYTES))
+        self._new_account = Account(name=run.started.run, seed=seed)
+        self.seed = self._account.seed
+
+    @property
+    def _account(self) -> Account:
+        return self._budget.ledger.accounts.get(self._key, self._new_account)
+
+    def reserve(self) -> None:
+        """Set the study's cost aside until ``close``. Raise SiteProblemError if too little is left."""
+        if not self._budget.reserve(self._key, self.cost):
+            raise too_costly(self._budget, self._run)
+
+    def close(self) -> None:
+        """Free what the study has not spent."""
+        self._budget.release(self._key)
+
+    def of_training(self, question: str, share: float, version: str, sums: Callable[[], Floats]) -> Integers:
+        """Return bounded sums over the training rows with noise. Raise SiteProblemError beyond the study's cost."""
+        if (earlier := self._earlier(question)) is not None:
+            return earlier
+        cost = self.cost * share
+        with self._budget.lock:
+            account = self._account.model_copy()
+            account.cost += cost
+            account.unshared += cost * self._sharing
+            account.versions |= {self._division(version)}
+            if account.is_scored or account.cost > self.cost * ROUNDING:
+                message = "the coordinator asks for more answers than the study's ε pays for"
+                raise SiteProblemError("many_steps", message, hint="ask the coordinator why")
+            self._pay(account)
+        return self._released(question, sums(), cost * self._sharing)
+
+    def of_held_out(self, question: str, version: str, sums: Callable[[], Floats]) -> Integers | None:
+        """Return bounded sums over the held-out rows with all the noise, or None if the study can have no more."""
+        if (earlier := self._earlier(question)) is not None:
+            return earlier
+        with self._budget.lock:
+            account = self._account.model_copy()
+            if account.is_scored or account.versions != {self._division(version)}:
+                return None
+            account.cost = max(account.cost, self.cost)
+            account.unshared = max(account.unshared, self.cost)
+            account.is_scored = True
+            self._pay(account)
+        return self._released(question, sums(), self.cost)
+
+    def _division(self, version: str) -> str:
+        return hashlib.sha256(f"{self.seed} {version}".encode()).hexdigest()
+
+    def _pay(self, account: Account) -> None:
+        if not self._budget.pay(self._key, account):
+            raise too_costly(self._budget, self._run)
+
+    def _file(self, question: str) -> Path:
+        # An answer with a share of the noise must not serve a run without masks that claims the same identity.
+        asked = f"{self._run.started.model_dump_json()} {question}"
+        return self._run.folder / f"answer-{hashlib.sha256(asked.encode()).hexdigest()}"
+
+    def _earlier(self, question: str) -> Integers | None:
+        """Return the answer that a question has had. With new noise, the coordinator could average the two."""
+        path = self._file(question)
+        return np.fromfile(path, "<i8") if path.exists() else None
+
+    def _released(self, question: str, sums: Floats, cost: float) -> Integers:
+        answer = with_noise(sums, cost, self._budget.random_bytes)
+        write_atomically(self._file(question), answer.astype("<i8").tobytes())
+        return answer

@@ -1,0 +1,86 @@
+"""Draw the summary of a site with a privacy budget once, keep it, and pay for it when it leaves.
+
+New rows get no new summary. That would cost budget, and each fit measures the distributions again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from pathlib import Path
+
+from pydantic import BaseModel, ValidationError
+
+from fedbus.agents.core.fits.interface import UNIT
+from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE, WORDS_DELTA, cost_of, deviation_for, with_noise
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.sites.budget import BUDGET, Account, Budget
+from fedbus.agents.tools.sites.learner import SiteSetup
+from fedbus.agents.tools.sites.private.reading import tables_of
+from fedbus.agents.tools.sites.site_data import opened_data, summary_json
+from fedbus.agents.tools.sites.study_book import SUMMARY
+from fedbus.bus.process.files import write_atomically
+from fedbus.data.sites.noisy_summary import Noise, noisy_summary
+
+
+class _Draft(BaseModel):
+    """A summary with its noise. ``layout`` has the columns and the options for which it was drawn."""
+
+    layout: str
+    content: bytes
+    cost: float
+    rows: int
+
+    @property
+    def key(self) -> str:
+        return hashlib.sha256(self.content).hexdigest()
+
+
+def _drafts(budget: Budget) -> list[_Draft]:
+    return [_read(path) for path in sorted((budget.folder / BUDGET).glob("summary-*.json"))]
+
+
+def _read(path: Path) -> _Draft:
+    try:
+        return _Draft.model_validate_json(path.read_bytes())
+    except ValidationError:
+        hint = "restore it, or delete it; the site then pays for a new summary"
+        raise WrongUsageError(f"cannot read {path.absolute()}", hint=hint) from None
+
+
+def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
+    """Return the summary that the site would send. Raise SiteProblemError if the noise cannot protect its data."""
+    cost = SUMMARY_SHARE * cost_of(budget.epsilon)
+    drafts = _drafts(budget)
+    with opened_data(setup) as (source, _):
+        table = tables_of(source, setup)[0]
+        # A file with an unclear notation has to fail here, and not in a run.
+        notation = source.contents.notation
+        for name in setup.allowed:
+            table.column(name, "--allow")
+        budget.rows = len(table)
+        layout = json.dumps([sorted(table.columns), sorted(setup.mapping), sorted(setup.allowed)])
+        for draft in drafts:
+            if draft.layout == layout and (draft.key in budget.ledger.accounts or draft.cost == cost):
+                return draft.content
+        number = len(drafts) + 1
+        noise = Noise(
+            add=lambda counts: with_noise(counts, cost, budget.random_bytes) / UNIT,
+            deviation=deviation_for(cost),
+            # The shares 1/2, 1/6, 1/12 and so on never add up to more than 1.
+            delta=WORDS_DELTA / (number * (number + 1)),
+        )
+        summary = noisy_summary(table, notation, noise, setup.allowed)
+    draft = _Draft(layout=layout, content=summary_json(summary, setup), cost=cost, rows=summary.training_examples)
+    (budget.folder / BUDGET).mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_atomically(budget.folder / BUDGET / f"summary-{draft.key}.json", draft.model_dump_json().encode())
+    return draft.content
+
+
+def pay_for_summary(content: bytes, budget: Budget) -> bool:
+    """Return whether a result of ``private_summary`` may leave. To send it again costs nothing."""
+    for draft in _drafts(budget):
+        if draft.content == content:
+            account = Account(name=SUMMARY, cost=draft.cost, unshared=draft.cost, rows=draft.rows)
+            return draft.key in budget.ledger.accounts or budget.pay(draft.key, account)
+    return False

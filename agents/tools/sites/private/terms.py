@@ -1,0 +1,64 @@
+"""Decide whether a site's budget allows a run, and tell its operator what the noise promises and what it costs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
+from fedbus.agents.core.fits.noisy.forecast import cost_in_words
+from fedbus.agents.core.fits.study import study_of
+from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
+from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_spent
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.private.reading import misfits
+from fedbus.agents.tools.sites.private.releases import key_of, too_costly
+
+
+def admitted_fit(setup: SiteSetup, run: SiteRun) -> NoisyFit:
+    """Return the run's fit. Raise SiteProblemError if its noise is too weak for the site. This reads no data."""
+    fit = noisy_fit_of(run.started.config)
+    table = run.dataset.table
+    if fit is None or table is None or table.event:
+        message = "noise protects only a linear or additive model of classes or of a quantity, with --row-epsilon"
+        raise SiteProblemError("needs_noise", message, hint="ask the coordinator for such a run")
+    budget = setup.budget
+    if budget is None:
+        # The noise takes the place of the rules for knots and steps, so it must be worth something.
+        if fit.epsilon > LARGEST_USEFUL_EPSILON and setup.min_count > 1:
+            message = f"the run has ε = {fit.epsilon:g}, and a site without --epsilon takes {LARGEST_USEFUL_EPSILON:g}"
+            raise SiteProblemError("unprotected", message, hint="ask the coordinator for a smaller --row-epsilon")
+    elif fit.sharing > budget.share_noise:
+        message = f"the run shares the noise among {fit.sharing} sites, and this site has not agreed to so many"
+        raise SiteProblemError("own_noise", message, hint=f"if you trust them, join with --share-noise {fit.sharing}")
+    elif cost_of(fit.epsilon) > budget.available(key_of(run)):
+        raise too_costly(budget, run)
+    return fit
+
+
+def noisy_lines(setup: SiteSetup, run: SiteRun) -> Iterator[str]:
+    """Yield the lines of a request on what the site sends with noise."""
+    fit = noisy_fit_of(run.started.config)
+    table = run.dataset.table
+    if fit is None or table is None:
+        yield "sends: nothing, because the run has no noise, and this site has a privacy budget"
+        return
+    yield f"sends {len(fit.stages)} times: histograms of these columns, or a gradient or a Hessian, each with noise"
+    yield "scores: stay at the site" if setup.keeps_scores else "sends once: the last model's scores, with noise"
+    cost = cost_of(fit.epsilon)
+    if fit.sharing > 1:
+        yield (
+            f"noise: {fit.sharing} sites add it together, for ε = {fit.epsilon:g}; if the others are made up, or they "
+            f"or the helper cheat, this site's part gives ε = {epsilon_spent(cost * fit.sharing):.1f}"
+        )
+    else:
+        yield f"noise: this site adds all of it, for ε = {fit.epsilon:g}"
+    if (budget := setup.budget) is None:
+        yield "budget: none; without --epsilon, this site also answers without noise, so its rows have no promise"
+        return
+    whole = cost_of(budget.epsilon)
+    left = max(0.0, budget.available(key_of(run)))
+    yield f"budget: it takes {cost / whole:.0%} of your ε = {budget.epsilon:g}, of which {left / whole:.0%} was left"
+    forecast = cost_in_words(fit, study_of(table, run.dataset.scaling), budget.rows * fit.sites)
+    yield f"cost of the noise: if each site has as many rows as this one, {forecast}"
+    for misfit in misfits(setup, table):
+        yield f"only you see this: {misfit}"

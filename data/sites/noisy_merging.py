@@ -1,0 +1,70 @@
+"""Give the columns of summaries with noise the sums and frequent values that the merging of summaries needs.
+
+One site's counts are mostly noise, so all such sites get the same estimate, from the sum of their counts.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+
+import numpy as np
+
+from fedbus.data.sites.magnitudes import DIGITS, POINTS, clear_counts
+from fedbus.data.sites.summary import ColumnSummary, Sums
+from fedbus.data.sites.sums import ANSWERS, BySite
+
+_SMALLEST_SPREAD = 0.25
+"""The grid cannot show a smaller deviation than this share of the mean, or of 1 if the mean is 0."""
+_OPPOSITES = (("0", "1"), ("no", "yes"), ("false", "true"), ("n", "y"))
+"""If only one value of such a pair stands out from the noise, a column is taken to have the other one too."""
+
+
+def with_estimates(columns: BySite) -> BySite:
+    """Return a column as each site describes it, with estimates in place of noisy counts."""
+    has_exact_sums = any(column.sums for column in columns.values())
+    estimated = dict(columns)
+    for kind in {column.type for column in columns.values() if column.noise}:
+        alike = {site: column for site, column in columns.items() if column.noise and column.type == kind}
+        pooled = _pooled_words([*alike.values()]) if kind in ("words", "yes-no") else _pooled_numbers([*alike.values()])
+        changes: dict[str, object] = {"count": pooled.count, "frequent": pooled.frequent, "sums": pooled.sums}
+        if has_exact_sums:
+            # A rough scale beside an exact one would look like another unit.
+            changes["sums"] = ()
+        if kind == "yes-no":
+            changes["type"] = pooled.type
+        estimated |= {site: column.model_copy(update=changes) for site, column in alike.items()}
+    return estimated
+
+
+def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
+    counts = sum((Counter(column.frequent or {}) for column in columns), Counter[str]())
+    pooled = ColumnSummary(name="", type="words", count=counts.total(), frequent=dict(counts))
+    if columns[0].type != "yes-no" or not {*map(str.lower, counts)} <= ANSWERS:
+        return pooled
+    even_odds = Sums(summed=2, sum=1, sum_of_squares=1)
+    return pooled.model_copy(update={"type": "yes-no", "sums": (even_odds,), "frequent": _with_opposite(counts)})
+
+
+def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
+    valid = [column for column in columns if len(column.magnitudes) == len(POINTS)]
+    total = sum((np.array(column.magnitudes) for column in valid), np.zeros(len(POINTS)))
+    counts = clear_counts(total, math.hypot(*(column.noise for column in valid)))
+    rows = int(counts.sum())
+    if not rows:
+        return ColumnSummary(name="", type="number")
+    mean = float(counts @ POINTS) / rows
+    variance = max(float(counts @ (POINTS - mean) ** 2) / rows, (_SMALLEST_SPREAD * (mean or 1)) ** 2)
+    sums = Sums(summed=rows, sum=rows * mean, sum_of_squares=rows * (variance + mean**2))
+    digits = {str(digit): int(count) for digit, count in enumerate(counts[:DIGITS]) if count}
+    frequent = None if counts[DIGITS:].any() else _with_opposite(digits)
+    return ColumnSummary(name="", type="number", count=rows, sums=(sums,), frequent=frequent)
+
+
+def _with_opposite(counts: dict[str, int]) -> dict[str, int]:
+    words = {*map(str.lower, counts)}
+    for pair in _OPPOSITES:
+        if words and words < {*pair}:
+            return {**counts, **dict.fromkeys({*pair} - words, 0)}
+    return dict(counts)

@@ -1,0 +1,114 @@
+"""Summarise a table for a site with a privacy budget. Only the names, types and units of its columns are exact.
+
+One row moves all counts together by at most 1 in the L2 norm. A word leaves only if its noisy count is so large that
+a word of a single row almost never reaches it (Wilkins et al. 2022, arXiv 2202.01100).
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Collection
+from statistics import NormalDist
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.bus.schemas.values import MAX_CLASS_NAME
+from fedbus.data.sites.magnitudes import Floats, magnitudes_of
+from fedbus.data.sites.single_cells import cells_of, is_named_id, numbers_of, words_of
+from fedbus.data.sites.summary import ColumnSummary, Summary, check_header
+from fedbus.data.tables.content import CellKind
+from fedbus.data.tables.marks import NONE
+from fedbus.data.tables.notation import Notation, unit_of
+from fedbus.data.tables.table import Cells, Table
+
+_WEIGHT_OF_WORDS = 3.0
+"""A column of words gets so many times the budget of another one. Its counts must stand out at a single site."""
+_DECIDING_CELLS = 10
+"""So many cells, and most of the filled ones, give a column a unit or another type than numbers."""
+
+
+class Noise(NamedTuple):
+    """Adds noise with this deviation to counts. ``delta`` is the chance allowed for naming a single row's word."""
+
+    add: Callable[[Floats], Floats]
+    deviation: float
+    delta: float
+
+
+class _Column(NamedTuple):
+    name: str
+    cells: Cells
+    kind: CellKind
+    unit: str
+
+    @property
+    def weight(self) -> float:
+        return _WEIGHT_OF_WORDS if self.kind == "words" else 1.0
+
+
+def noisy_summary(table: Table, notation: Notation, noise: Noise, allowed: Collection[str]) -> Summary:
+    """Return the summary of all rows. Raise TableError if the names of the columns may be a row."""
+    check_header(table)
+    ids = [name for name in table.columns if is_named_id(table, name) and name not in allowed]
+    columns = [_column(name, cells_of(table, name), notation) for name in table.columns if name not in ids]
+    # The number of rows weighs as much as a column.
+    weights = 1 + sum(column.weight for column in columns)
+    rows = _part_of(noise, 1 / weights).add(np.array([len(table)], np.float64))[0]
+    described = [_described(column, notation, _part_of(noise, column.weight / weights)) for column in columns]
+    withheld = [ColumnSummary(name=name, type="id") for name in ids]
+    return Summary(
+        version=1, data="table", min_count=0, training_examples=max(0, round(rows)), columns=(*withheld, *described)
+    )
+
+
+def _part_of(noise: Noise, share: float) -> Noise:
+    """Return the larger noise of counts that get only a share of the budget."""
+    scale = math.sqrt(share)
+    return Noise(lambda counts: noise.add(counts * scale) / scale, noise.deviation / scale, noise.delta * share)
+
+
+def _column(name: str, cells: Cells, notation: Notation) -> _Column:
+    """Give a column the type of most cells, so that an odd cell does not show in it."""
+    filled = cells.without(NONE)
+    majority = max(_DECIDING_CELLS, filled.filled / 2)
+
+    def fits(kind: CellKind) -> bool:
+        return bool(np.count_nonzero(~np.isnan(numbers_of(kind, cells, notation))) >= majority)
+
+    if filled.filled < _DECIDING_CELLS or fits("number"):
+        return _Column(name, cells, "number", "")
+    units = Counter[str]()
+    for word, count in _word_counts(filled).items():
+        units[unit_of(word)] += count
+    ((unit, count),) = units.most_common(1)
+    if unit and count >= majority:
+        return _Column(name, cells, "number", unit)
+    kinds: tuple[CellKind, ...] = ("yes-no", "date")
+    return _Column(name, cells, next(filter(fits, kinds), "words"), "")
+
+
+def _word_counts(cells: Cells) -> Counter[str]:
+    counts = Counter[str]()
+    for word, count in zip(words_of(cells), cells.counts.tolist(), strict=True):
+        counts[word] += count
+    return counts
+
+
+def _described(column: _Column, notation: Notation, noise: Noise) -> ColumnSummary:
+    known = ColumnSummary(name=column.name, type=column.kind, noise=round(noise.deviation, 2))
+    if column.unit:
+        known = known.model_copy(update={"unit": column.unit})
+    if column.kind in ("words", "yes-no"):
+        return known.model_copy(update={"frequent": _frequent(column.cells, noise)})
+    counts = noise.add(magnitudes_of(numbers_of(column.kind, column.cells, notation, column.unit)))
+    return known.model_copy(update={"magnitudes": tuple(map(round, counts.tolist()))})
+
+
+def _frequent(cells: Cells, noise: Noise) -> dict[str, int]:
+    counts = _word_counts(cells)
+    words = sorted(word for word, count in counts.items() if count and 0 < len(word) <= MAX_CLASS_NAME)
+    noisy = noise.add(np.array([counts[word] for word in words], np.float64)).tolist()
+    threshold = 1 - noise.deviation * NormalDist().inv_cdf(noise.delta)
+    return {word: round(count) for word, count in zip(words, noisy, strict=True) if count > threshold}
