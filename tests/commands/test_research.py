@@ -19,6 +19,7 @@ from fedbus.bus.schemas.tokens import id_of
 from fedbus.bus.schemas.values import Ref
 from tests.commands.conftest import Shell, shared_forks
 from tests.commands.federation import STUDY, Federation, only
+from tests.conftest import wait_for
 
 FIT = ("--like", "schema.json", "--model", "linear")
 
@@ -58,6 +59,7 @@ async def test_a_researcher_does_a_study_that_nobody_else_owns_and_the_audit_has
     (laptop.folder / "token").write_text(await token_of(shell, "research", "--name", "ada") + "\n")
     await laptop.run("model", "export", "heart", "-o", "model", "--token-file", "token")
     assert (laptop.folder / "model" / "README.md").is_file()
+    await until_refused(federation, first)
     assert "the token is revoked" in await laptop.run("site", "list", code=1)
 
     other = await log_in(laptop, federation, "bob")
@@ -94,6 +96,14 @@ async def test_a_researcher_does_a_study_that_nobody_else_owns_and_the_audit_has
     assert re.search(".*".join(map(re.escape, expected)), audit, re.DOTALL), audit
     assert audit.count("read the updates of bern") == audit.count("cancelled") == 1
     assert "heart" in await shell.run("site", "audit", "--out", "bern")
+
+
+async def until_refused(federation: Federation, token: str) -> None:
+    async def is_refused() -> bool:
+        async with federation.http(token) as http:
+            return (await http.get("/research/runs")).status_code == 401
+
+    await wait_for(is_refused, within_s=30)
 
 
 def path_of(ref: Ref) -> str:
