@@ -17,6 +17,7 @@ from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
+from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.report import read_details
 from fedbus.agents.tools.analysis.result_table import as_frame
@@ -136,7 +137,8 @@ class Fedbus:
 
                 prepared = prepared_run(chosen, {}, data, model, find_sites)
                 file = await asyncio.to_thread(lambda: files.enter_context(prepared))
-            warn_of(await start_notices(file, self._bus.objects))
+            file, on_noise = await with_needed_noise(self._bus, file)
+            warn_of(on_noise + await start_notices(file, self._bus.objects))
             await begin_run(self._bus, run, file.config, file.sources, first_round=go)
         return await self.get_run(run)
 

@@ -69,7 +69,7 @@ def check_task(task: TaskAssigned, spec: TaskSpec, policy: ClientPolicy) -> tupl
         if not policy.accepts_plain_runs:
             raise ProtectionRefusedError(f"the run {task.run} does not mask updates, and this client requires it")
         return ()
-    statements = tuple(map(verified, protection.helpers))
+    statements = statements_in(spec)
     keys = {statement.helper: signed.key for statement, signed in zip(statements, protection.helpers, strict=True)}
     if (spec.run, spec.round) != (task.run, task.round) or len(keys) < len(statements):
         raise StatementError("the task's settings are those of another round, or name a helper twice")
@@ -83,6 +83,11 @@ def check_task(task: TaskAssigned, spec: TaskSpec, policy: ClientPolicy) -> tupl
             raise StatementError(f"the helpers {statements[0].helper} and {statement.helper} promise different things")
     _check_policy(task.run, keys, statements[0], policy)
     return statements
+
+
+def statements_in(spec: TaskSpec) -> tuple[Statement, ...]:
+    """Return what the helpers of a task promise. Raise StatementError if a signature is wrong."""
+    return tuple(map(verified, spec.protection.helpers)) if spec.protection else ()
 
 
 def _check_policy(run: str, keys: Mapping[str, str], promised: Statement, policy: ClientPolicy) -> None:

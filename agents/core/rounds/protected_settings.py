@@ -79,6 +79,16 @@ def with_same_noise(config: RunConfig, changes: Settings) -> RunConfig:
     return config.model_copy(update={"protection": kept})
 
 
+def has_same_protection(first: RunConfig, second: RunConfig) -> bool:
+    """Return whether two runs have the same masks, helpers and noise of helpers."""
+    return first.protection == second.protection
+
+
+def fewest_users(config: RunConfig) -> int:
+    """Return how many users a run with the same protection needs."""
+    return config.protection.min_users if config.protection else 1
+
+
 def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
     if config.fit is None:
         return

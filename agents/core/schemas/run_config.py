@@ -654,7 +654,7 @@ class RunConfig(Frozen):
     def rounds_in_words(self) -> str:
         """How long the run goes on, such as "10 rounds"."""
         if self.fit:
-            return "until it has converged"
+            return f"with noise for ε = {self.row_epsilon:g}" if self.row_epsilon else "until it has converged"
         return "no last round" if self.is_endless else number_of(self.rounds, "rounds")
 
     @property

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, BeforeValidator, Field
 
 from fedbus.agents.core.schemas.fits import MAX_SUMS
-from fedbus.agents.core.schemas.protection import SignedStatement, TaskProtection
+from fedbus.agents.core.schemas.protection import TaskProtection
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LocalMethods, RunConfig, Select, Steps, TrainingSpec
 from fedbus.agents.core.schemas.setting import Declaration
 from fedbus.bus.schemas.payload import BULK, Document
@@ -87,11 +87,6 @@ class TaskSpec(LocalMethods):
     )
     corrections: Literal["exact", "fast"] = _as_in_run(TrainingSpec, "corrections")
     sums: int = optional(0, "only in fits: number of 64-bit integers in an update", ge=0, le=MAX_SUMS)
-
-    @property
-    def helpers(self) -> tuple[SignedStatement, ...]:
-        """The statements of the helpers. A plain run has none."""
-        return self.protection.helpers if self.protection else ()
 
     @property
     def values(self) -> int:

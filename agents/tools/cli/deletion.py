@@ -10,6 +10,7 @@ from typing import Annotated
 
 import typer
 
+from fedbus.agents.core.rounds.protected_settings import fewest_users, has_same_protection
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.runtime.deletion.removal import (
     Erased,
@@ -125,9 +126,9 @@ def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
         return "None of its sites is left."
     if first.inherited:
         return "Its untrained model was deleted. Start a new run, without --from."
-    if config.protection != run.started.config.protection:
+    if not has_same_protection(config, run.started.config):
         return f"Its protection differs from that of {first.started.run}. Start a new run, without --from."
-    if config.protection and len(sites) < config.protection.min_users:
+    if len(sites) < fewest_users(config):
         return "Too few of its sites are left for masks. Start a new run, with more sites or without masks."
     words = ["fedbus run start --from", first.started.run]
     if not config.fit:

@@ -17,7 +17,7 @@ from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, go_back, new_run_name
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_sites
-from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, site_states
+from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.bus_commands import asynchronous, reached, researchers_address, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
@@ -112,28 +112,12 @@ async def _start_from(
         await _begin(bus, run, new.file, start_round, successor=new)
 
 
-async def _within_budgets(bus: EventBus, file: PreparedRun) -> PreparedRun:
-    """Return a run with the noise that its sites need, and print what that costs."""
-    if not file.config.sites:
-        return file
-    assert isinstance(bus, Bus | SiteDirectory)
-    states = [state for state in await site_states(bus) if state.site in file.config.sites]
-    if not (file.config.row_epsilon or any(state.budget for state in states)):
-        return file
-    # Imported here, because other runs need no reader of summaries.
-    from fedbus.agents.runtime.run_control.site_budgets import within_budgets
-
-    file, notices = await within_budgets(file, states, bus.objects)
-    print_notices(notices)
-    return file
-
-
 async def _begin(
     bus: EventBus, run: str, file: PreparedRun, start_round: bool, *, successor: Successor | None = None
 ) -> None:
-    file = await _within_budgets(bus, file)
+    file, on_noise = await with_needed_noise(bus, file)
     config = file.config
-    print_notices(await start_notices(file, bus.objects))
+    print_notices(on_noise + await start_notices(file, bus.objects))
     started = await begin_run(bus, run, config, file.sources, first_round=start_round)
     if successor:
         if successor.warning:

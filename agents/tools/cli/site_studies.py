@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import textwrap
 from pathlib import Path
 from typing import Annotated
@@ -18,6 +19,8 @@ from fedbus.data.wording import one_line
 
 Folder = Annotated[Path, typer.Option("--out", "-o", file_okay=False, help="The site's folder, as in site join.")]
 Study = Annotated[str, typer.Argument(metavar="NAME", help=f"Name of a run, or {SUMMARY} for the summary of the data.")]
+_NOISY_COUNTS = re.compile(r'(?<="magnitudes":)\[[-\d,]*\]')
+"""Finds the long lists in a summary with noise, which would fill the screen."""
 
 
 def studies(name: Study = "", out: Folder = Path()) -> None:
@@ -98,9 +101,8 @@ def _print_study(book: StudyBook, request: Request) -> None:
         _print(line)
     if name == SUMMARY:
         for line in book.content_file(request).read_text("utf-8").split("\n"):
-            typer.echo(one_line(line))
-    else:
-        typer.echo(f"every detail, such as ranges and scales: {book.content_file(request)}")
+            typer.echo(one_line(_NOISY_COUNTS.sub("[counts with noise]", line)))
+    typer.echo(f"every detail: {book.content_file(request)}")
     book.note_shown(request)
     if not request.is_over:
         typer.echo(f"to decide: {book.command('approve', name)}, or {book.command('refuse', name)}")

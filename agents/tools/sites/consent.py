@@ -68,7 +68,7 @@ class Consent:
         if self._is_unasked():
             return
         _check_round(started, task.round)
-        if departures := [*_task_departures(started, task, spec), *_mask_departures(started, spec, helpers)]:
+        if departures := [*_task_departures(started, task, spec), *_mask_departures(started, helpers)]:
             raise _unapproved(f"the task of round {task.round} differs from the study in: {', '.join(departures)}")
         question = task.model_dump_json(include={"round", "spec", "seed", "state"})
         self._count("updates", question, started.config.rounds)
@@ -122,10 +122,10 @@ def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) ->
         yield "sums"
 
 
-def _mask_departures(started: RunStarted, spec: TaskSpec, helpers: Sequence[Statement]) -> Iterator[str]:
+def _mask_departures(started: RunStarted, helpers: Sequence[Statement]) -> Iterator[str]:
     if {statement.helper for statement in helpers} != set(contents_of(started).helpers):
         yield "helpers"
-    elif spec.protection:
+    elif helpers:
         terms = terms_of(started.config)
         # All helpers promise the same.
         promised = helpers[0]

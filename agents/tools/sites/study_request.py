@@ -11,8 +11,10 @@ from dataclasses import asdict, dataclass
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_config import SCAFFOLD
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.agents.tools.sites.opening import adds_noise
 from fedbus.agents.tools.sites.study import data_lines, model_line, settings_line
@@ -67,7 +69,7 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
         *([f"your --map: {_names(terms.setup.mapping)}"] if terms.setup.mapping else []),
         model_line(run),
         *_answer_lines(terms, run),
-        _mask_line(terms, started.config),
+        _mask_line(terms, started),
         settings_line(started.config),
     ]
     content = {
@@ -127,7 +129,7 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
 
 def _answer_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
     if not adds_noise(terms.setup, run):
-        return [*_sent_lines(terms, run), _noise_line(run.started.config)]
+        return [*_sent_lines(terms, run), _noise_line(run.started)]
     # Imported here, because code that reads the data itself needs no reader of files.
     from fedbus.agents.tools.sites.private.terms import noisy_lines
 
@@ -157,19 +159,19 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
         yield "sends with the last scores: predicted and observed means in groups of held-out rows"
 
 
-def _mask_line(terms: SiteTerms, config: RunConfig) -> str:
-    if config.protection is None:
+def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
+    if not (helpers := contents_of(started).helpers):
         return "masks: none; the coordinator sees what this site sends"
     promise = (
-        f"masks: the coordinator gets only the total of at least {terms_of(config).min_users} sites' updates "
-        f"(helpers: {_names(config.protection.helpers)}); scores have no masks"
+        f"masks: the coordinator gets only the total of at least {terms_of(started.config).min_users} sites' updates "
+        f"(helpers: {_names(helpers)}); scores have no masks"
     )
     if terms.policy.pins:
         return f"{promise}; the site checks the key of {_names(terms.policy.pins)}"
     return f"{promise}; without --helper NAME:KEY, the site cannot rule out that the coordinator is the helper"
 
 
-def _noise_line(config: RunConfig) -> str:
-    if config.protection and (noise := terms_of(config).noise):
+def _noise_line(started: RunStarted) -> str:
+    if contents_of(started).helpers and (noise := terms_of(started.config).noise):
         return f"noise: none from this site; the helpers promise to add some to each total (multiplier {noise:.3g})"
     return "noise: none"

@@ -22,7 +22,7 @@ _FIRST_KNOTS = (-3.0, -1.5, -0.5, 0.0, 0.5, 1.0, 2.0, 4.0)
 _COMMON_VALUES = (0.0, 1.0)
 """Many rows have exactly these numbers, so each replaces the first knot that is nearest to it."""
 _CLEAR_KNOT = 1.5
-_CLEAR_GAPS = 2.0
+_CLEAR_GAPS = 3.0
 _CLEAR_LEVEL = 1.0
 """A count is taken for real above so many deviations of its noise. Most columns have no gaps, so these need more."""
 _ROWS_PER_KNOT = 4.0
@@ -92,7 +92,7 @@ def clear_knots(asked: Histogram, counts: Floats, noise: float) -> Histogram:
 
 def refined(histogram: Histogram, noise: float, most_knots: int) -> Histogram:
     """Return the knots of the next round: quantiles that lie a little denser in the tails."""
-    if len(histogram.knots) < 2:
+    if len(histogram.knots) < 2 or histogram.knots == _COMMON_VALUES:
         return Histogram(knots=histogram.knots)
     affordable = int(math.fsum(histogram.counts[:-1]) / (_ROWS_PER_KNOT * noise))
     count = min(max(affordable, _FEWEST_KNOTS), _MOST_QUANTILES, most_knots)

@@ -80,8 +80,8 @@ def _lines(study: Study, state: NoisyState) -> Iterator[Characteristic]:
 
 def _notes(design: Design, state: NoisyState) -> Iterator[str]:
     yield (
-        "All counts and scores have noise, so they do not add up, and small counts are missing. The score of all sites "
-        "is the mean of their own scores."
+        "All counts and scores have noise, so they do not add up, and small counts are missing. Scores are rough, and "
+        "the AUC of all sites is the mean of their own. Each site sees its exact scores, also for its model alone."
     )
     if state.missed:
         yield f"Some or all rounds went on without {some_of(state.missed, _SHOWN_NAMES)}."

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 
 import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.answers import features_of, in_blocks, outputs_of, probabilities_of
@@ -14,11 +15,11 @@ from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.real_users import ScoreSums
 
-_EDGES = np.array([0.01, 0.02, 0.04, 0.07, 0.11, 0.17, 0.25, 0.35, 0.45, 0.55, 0.65, 0.75, 0.85, 0.93, 0.98])
-"""The probabilities between the bins from which the AUC follows. More bins would have more noise."""
-_HITS_WEIGHT = 0.5
-_BINS_WEIGHT = math.sqrt(1 - _HITS_WEIGHT**2)
-"""The weights of the counts of right and wrong predictions, and of the bins. Their squares add up to 1."""
+_HITS_WEIGHT = 0.35
+_PAIRS_WEIGHT = math.sqrt(1 - _HITS_WEIGHT**2)
+"""The weights of the counts of wrong and right predictions, and of the pairs. Their squares add up to 1."""
+_FEWEST_CASES = 6
+"""Fewest rows of a class that gets an AUC, in deviations of the noise. That AUC then has a noise of about 0.13."""
 _QUANTITY_SUMS = 5
 _FEWEST_ROWS = 20
 """Fewest rows of a score, in deviations of the noise. With fewer, the score would be mostly noise."""
@@ -26,29 +27,38 @@ _FEWEST_ROWS = 20
 
 def bounded_scores(predictor: Predictor, rows: Rows) -> Floats:
     """Return the sums of labelled rows, still without noise."""
-    sums_of = _class_sums if rows.study.label.levels else _quantity_sums
-    return np.asarray(sum((sums_of(predictor, part) for part in in_blocks(rows)), sums_of(predictor, rows[:0])))
+    parts = [outputs_of(predictor, features_of(predictor, part)) for part in (rows[:0], *in_blocks(rows))]
+    outputs = np.hstack(parts)
+    return _class_sums(outputs, rows) if rows.study.label.levels else _quantity_sums(outputs[0], predictor, rows)
 
 
 def _ranked_classes(study: Study) -> range:
-    """Return the classes that get bins. Two classes have the same AUC."""
+    """Return the classes that get an AUC. Two classes have the same AUC."""
     return range(1, 2) if study.outputs == 1 else range(len(study.label.levels))
 
 
-def _class_sums(predictor: Predictor, rows: Rows) -> Floats:
-    probabilities = probabilities_of(outputs_of(predictor, features_of(predictor, rows)))
+def _class_sums(outputs: Floats, rows: Rows) -> Floats:
+    probabilities = probabilities_of(outputs)
     hits = np.bincount(probabilities.argmax(axis=0) == rows.labels, minlength=2)
-    classes = _ranked_classes(rows.study)
-    bins = np.zeros((len(classes), 2, len(_EDGES) + 1))
-    for own, label in zip(bins, classes, strict=True):
-        has_class = (rows.labels == label).astype(np.intp)
-        np.add.at(own, (has_class, _EDGES.searchsorted(probabilities[label])), 1)
-    return np.append(hits * _HITS_WEIGHT, bins * (_BINS_WEIGHT / math.sqrt(len(classes))))
+    pairs = np.array([_pairs(probabilities[label], rows.labels == label) for label in _ranked_classes(rows.study)])
+    return np.append(hits * _HITS_WEIGHT, pairs * (_PAIRS_WEIGHT / math.sqrt(len(pairs))))
 
 
-def _quantity_sums(predictor: Predictor, rows: Rows) -> Floats:
+def _pairs(probabilities: Floats, is_case: NDArray[np.bool]) -> Floats:
+    """Return the pairs of a case and another row that are in the wrong and in the right order, divided by the rows.
+
+    Let a new row be of a kind with the share q. It adds at most 1 - q to the two numbers together, and the larger
+    divisor takes at most q (1 - q) away. So they move by at most 1.
+    """
+    others = np.sort(probabilities[~is_case])
+    cases = probabilities[is_case]
+    right = (others.searchsorted(cases, "left").sum() + others.searchsorted(cases, "right").sum()) / 2
+    return np.array([len(cases) * len(others) - right, right]) / max(1, len(probabilities))
+
+
+def _quantity_sums(estimates: Floats, predictor: Predictor, rows: Rows) -> Floats:
     labels = (rows.labels - predictor.centre) / predictor.reach
-    errors = np.abs(labels - outputs_of(predictor, features_of(predictor, rows))[0]).clip(max=1)
+    errors = np.abs(labels - estimates).clip(max=1)
     labels = labels.clip(-1, 1)
     parts = np.array([np.ones(len(rows)), labels, labels**2, errors, errors**2])
     return np.asarray(parts.sum(axis=1) / math.sqrt(_QUANTITY_SUMS))
@@ -59,8 +69,8 @@ def scores_in(sums: Floats, noise: float, predictor: Predictor, study: Study) ->
     rows = _rows_in(sums, study)
     if rows < max(_FEWEST_ROWS * noise, 1):
         return None
-    means = _class_means(sums, study) if study.label.levels else _quantity_means(sums, predictor, study)
-    return ScoreSums(examples=round(rows), means=means)
+    means = _class_means(sums, noise) if study.label.levels else _quantity_means(sums, predictor, study)
+    return ScoreSums(examples=round(rows), means=means) if means else None
 
 
 def _rows_in(sums: Floats, study: Study) -> float:
@@ -69,19 +79,22 @@ def _rows_in(sums: Floats, study: Study) -> float:
     return float(sums[0]) * math.sqrt(_QUANTITY_SUMS)
 
 
-def _class_means(sums: Floats, study: Study) -> dict[str, float]:
-    wrong, right = sums[:2]
-    bins = sums[2:].reshape(len(_ranked_classes(study)), 2, -1)
-    areas = [_auc(others, own) for others, own in bins]
-    return {"accuracy": float(np.clip(right / (wrong + right), 0, 1)), "auc": float(np.mean(areas))}
+def _class_means(sums: Floats, noise: float) -> dict[str, float]:
+    """Return the accuracy, the mean AUC and the deviation of its noise, or nothing if the noise hides the AUC."""
+    hits, *pairs = sums.reshape(-1, 2)
+    clear = [pair for pair in pairs if pair.sum() > _FEWEST_CASES * noise]
+    if not clear:
+        return {}
+    deviations = [noise * math.hypot(*pair) / pair.sum() ** 2 for pair in clear]
+    return {
+        "accuracy": _share_right(hits),
+        "auc": float(np.mean([*map(_share_right, clear)])),
+        "noise_of_auc": math.hypot(*deviations) / len(clear),
+    }
 
 
-def _auc(others: Floats, own: Floats) -> float:
-    """Return the AUC of two histograms. To round their negative counts up would pull it towards one half."""
-    if min(others.sum(), own.sum()) <= 0:
-        return 0.5
-    share_below = (others.cumsum() - others / 2) / others.sum()
-    return float(np.clip(own @ share_below / own.sum(), 0, 1))
+def _share_right(wrong_and_right: Floats) -> float:
+    return float(np.clip(wrong_and_right[1] / wrong_and_right.sum(), 0, 1))
 
 
 def _quantity_means(sums: Floats, predictor: Predictor, study: Study) -> dict[str, float]:

@@ -17,9 +17,9 @@ from fedbus.agents.core.fits.noisy_plan import ROUNDS
 from fedbus.agents.core.fits.study import study_of
 from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
+from fedbus.agents.core.privacy.client_rules import statements_in
 from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.privacy.row_budget import deviation_for
-from fedbus.agents.core.privacy.seals import verified
 from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.real_users import Problem, UserSums
 from fedbus.agents.core.schemas.results import Score
@@ -86,7 +86,7 @@ class NoisyLearner:
         """Return what makes a task a repetition. Raise SiteProblemError if too few sites would share the noise."""
         if self._fit.sharing == 1:
             return spec.base_model.sha256
-        helpers = [*map(verified, spec.helpers)]
+        helpers = statements_in(spec)
         if not helpers or any(each.min_users < self._fit.sharing or each.max_staleness for each in helpers):
             message = f"the helpers do not promise that each sum has {self._fit.sharing} sites"
             raise SiteProblemError("own_noise", message, hint="ask the coordinator why")
@@ -127,7 +127,9 @@ class NoisyParticipant(Participant):
 
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
         """Answer a task."""
-        return replace(super().train(task, spec, check), metrics=blank_metrics("native"))
+        # A gateway demands at least one example, and a fit does not use the number.
+        metrics = blank_metrics("native").model_copy(update={"own_examples": True, "trained_images": 1})
+        return replace(super().train(task, spec, check), metrics=metrics)
 
     @one_thread()
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
@@ -138,6 +140,7 @@ class NoisyParticipant(Participant):
             return Measured(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
         score = self._score(sums)
         event = event.model_copy(update={"examples": sums.parts[0].examples, "score": score})
+        log.info("%s: the next scores have noise, as the coordinator gets them", self.run.started.run)
         return Measured(SiteEvaluation(event=event, sums=sums), score)
 
     @one_thread()

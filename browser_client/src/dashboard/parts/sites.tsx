@@ -131,7 +131,8 @@ function Site(props: SiteProps): JSX.Element {
       ? whyNotJoined
       : evaluation?.problem && `no scores for ${roundName(evaluation.round)}: ${problemOf(evaluation)}`;
   // Own code may tell its numbers only with its results.
-  const examples = joined?.examples ?? task?.trained_images;
+  // In a fit, a site tells its rows when it joins, or not at all.
+  const examples = joined?.examples ?? (view.has.fit ? undefined : task?.trained_images);
   // Code without `evaluate` sends the metrics of its training as scores, with the number of its training examples.
   const evaluates = evaluations.get(0)?.problem !== 'no_evaluate';
   const heldOut = joined?.held_out ?? (evaluates ? evaluation?.examples : undefined);

@@ -1,0 +1,1 @@
+"""Google's dp-accounting, which checks the ε of a site."""

@@ -1,0 +1,61 @@
+"""Live sites spend their privacy budgets on two studies, and send no exact number."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+
+import numpy as np
+import pytest
+
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, UpdateSubmitted, UserEvaluated, UserJoined
+from tests.commands.conftest import Shell
+from tests.commands.federation import Federation, only, patients
+
+
+@pytest.mark.large
+async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon", "oslo", "rome")
+    for seed, name in enumerate(federation.tokens):
+        patients(seed, 900).to_csv(shell.folder / f"{name}.csv", index=False)
+    token = (await shell.run("token", "create", "--role", "help", "--name", "lyon")).split()[0]
+    await (await shell.start("helper", "--name", "lyon", "--token", token)).says("waiting for runs")
+    pin = (await shell.run("helper", "--name", "lyon", "--print-key")).strip()
+    sharing = ("--epsilon", "8", "--share-noise", "4", "--helper", pin)
+    bern, *_ = await asyncio.gather(
+        federation.join("bern", *sharing), *(federation.join(name) for name in ("lyon", "oslo", "rome"))
+    )
+    assert "rows with this noise tell" in await shell.run("site", "schema", "--label", "ill", "--classes", "0,1")
+
+    fit = ("--like", "schema.json", "--model", "additive")
+    await shell.start("run", "start", "--name", "plain", "--sites", "all", *fit)
+    await federation.until("plain", UserJoined, user="bern", problem="unprotected")
+    await shell.run("run", "cancel", "plain")
+    said = await federation.start("shared", *fit, "--masked", "--helper", "lyon", "--row-epsilon", "4")
+    assert "sums of at least 4 sites" in said
+    events = await federation.until("shared")
+    assert events[-1].status == "completed"
+    assert only(ModelEvaluated, events)[0].updated.auc > 0.85
+    async with federation.http() as coordinator, federation.http(federation.tokens["lyon"]) as lyon:
+        update = await coordinator.get(f"/objects/{only(UpdateSubmitted, events)[0].update.sha256}")
+        assert np.median(np.abs(np.frombuffer(update.raise_for_status().content, "<i8") / 2**63)) > 0.1
+        (draft,) = (shell.folder / "bern/.budget").glob("summary-*")
+        assert (await lyon.get(f"/objects/{draft.stem.removeprefix('summary-')}")).status_code == 404
+    await bern.says("exact scores that stay here, alone")
+    assert (shell.folder / "bern/shared/model/coefficients.csv").exists()
+
+    await bern.stop()
+    patients(0, 900)[1:].to_csv(shell.folder / "bern.csv", index=False)
+    await federation.join("bern")
+    await federation.start("rest", "--like", "schema.json", "--model", "linear")
+    events = await federation.until("rest")
+    assert events[-1].status == "completed"
+    assert 5 < only(RunStarted, events)[0].config.row_epsilon < 6.5
+    assert {(each.examples, each.held_out, each.doubts) for each in only(UserJoined, events)} == {(None, None, ())}
+    assert len({each.metrics.model_dump_json() for each in only(UpdateSubmitted, events)}) == 1
+    assert not any(each.alone or each.description for each in only(UserEvaluated, events))
+    assert "No problems" in await shell.run("verify", "rest")
+
+    studies = await shell.run("site", "studies", "-o", "bern", COLUMNS="200")
+    assert re.search(r"(?s)@summary.* 10%.*shared.* 31%.*rest.*100% of it is spent.*have cheated", studies)
+    assert "is left at bern" in await shell.run("run", "start", "--from", "rest", code=2)
