@@ -94,7 +94,8 @@ def _given_classes(name: str, classes: Sequence[str], columns: BySite, conflict:
             hint="write them with commas between them, as in --classes no,yes",
         )
     known = {*map(lookup_key, classes)}
-    if others := [word for word in sites_by_value(columns, lookup_key) if lookup_key(word) not in known]:
+    others = [word for word in sites_by_value(columns, lookup_key) if lookup_key(word) not in known]
+    if others:
         conflict(f"--classes lacks {listed(map(quoted, others))}, which the summaries name")
     return ClassLabel(name=name, classes=tuple(classes))
 

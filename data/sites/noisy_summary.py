@@ -108,7 +108,7 @@ def _described(column: _Column, notation: Notation, noise: Noise) -> ColumnSumma
 
 def _frequent(cells: Cells, noise: Noise) -> dict[str, int]:
     counts = _word_counts(cells)
-    words = sorted(word for word, count in counts.items() if count and 0 < len(word) <= MAX_CLASS_NAME)
+    words = sorted(word for word in counts if 0 < len(word) <= MAX_CLASS_NAME)
     noisy = noise.add(np.array([counts[word] for word in words], np.float64)).tolist()
     threshold = 1 - noise.deviation * NormalDist().inv_cdf(noise.delta)
     return {word: round(count) for word, count in zip(words, noisy, strict=True) if count > threshold}

@@ -36,7 +36,8 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
     events = await federation.until("shared")
     assert events[-1].status == "completed"
     assert only(ModelEvaluated, events)[0].updated.auc > 0.85
-    async with federation.http() as coordinator, federation.http(federation.tokens["lyon"]) as lyon:
+    admin = (await shell.run("token", "create", "--role", "admin")).split()[0]
+    async with federation.http(admin) as coordinator, federation.http(federation.tokens["lyon"]) as lyon:
         update = await coordinator.get(f"/objects/{only(UpdateSubmitted, events)[0].update.sha256}")
         assert np.median(np.abs(np.frombuffer(update.raise_for_status().content, "<i8") / 2**63)) > 0.1
         (draft,) = (shell.folder / "bern/.budget").glob("summary-*")
@@ -46,7 +47,9 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
 
     await bern.stop()
     patients(0, 900)[1:].to_csv(shell.folder / "bern.csv", index=False)
-    await federation.join("bern")
+    bern = await federation.join("bern", "--allow", "ward")
+    assert "had --helper lyon at its last start" in bern.said
+    assert "@summary: waits for your decision" in bern.said
     await federation.start("rest", "--like", "schema.json", "--model", "linear")
     events = await federation.until("rest")
     assert events[-1].status == "completed"
@@ -57,5 +60,5 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
     assert "No problems" in await shell.run("verify", "rest")
 
     studies = await shell.run("site", "studies", "-o", "bern", COLUMNS="200")
-    assert re.search(r"(?s)@summary.* 10%.*shared.* 31%.*rest.*100% of it is spent.*have cheated", studies)
+    assert re.search(r"(?s)shared.* 31%.*@summary.* 10%.*rest.*100% of it is spent.*have cheated", studies)
     assert "is left at bern" in await shell.run("run", "start", "--from", "rest", code=2)

@@ -16,6 +16,7 @@ from typing import Literal, get_args
 from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, Progress, RunDeleted, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.audit import MAX_PERSON
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.tokens import (
     Role,
@@ -122,7 +123,9 @@ class Grant:
     def person(self) -> str:
         """The name of the token's user, for events and the audit trail."""
         unnamed = f"the {self.role} token {self.token_id}" if self.token_id else f"the {self.name} token"
-        return self.researcher or self.helper or self.site or unnamed
+        if self.helper:
+            return f"the helper {self.helper}"[:MAX_PERSON]
+        return self.researcher or self.site or unnamed
 
     @contextlib.contextmanager
     def notifying(self, callback: Callable[[str], None]) -> Iterator[None]:

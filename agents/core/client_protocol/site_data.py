@@ -42,8 +42,17 @@ class SiteDataIndex:
             return []
         if data.user not in self.sites_of.get(data.run, ()):
             return []
+        if not _has_numbers(data):
+            return []
         return [SiteData(data.user, data.run, "scores" if isinstance(data, UserEvaluated) else "counts")]
 
     def in_object(self, sha256: str) -> list[SiteData]:
         """Return what an object contains."""
         return list(self._objects.get(sha256, ()))
+
+
+def _has_numbers(data: UserJoined | UpdateSubmitted | UserEvaluated) -> bool:
+    """Return False for an event that only says why a site sends nothing."""
+    if isinstance(data, UserEvaluated):
+        return bool(data.score or data.description)
+    return isinstance(data, UpdateSubmitted) or data.problem is None

@@ -69,7 +69,7 @@ class Predictor(Frozen):
     coefficients: tuple[Factor, ...] = Field(max_length=MAX_COEFFICIENTS)
     centre: Number = 0.0
     reach: float = Field(default=1.0, ge=1 / LARGEST_NUMBER, le=LARGEST_NUMBER)
-    hessian_scale: float = Field(gt=0, le=LARGEST_FACTOR)
+    hessian_scale: float = Field(ge=1 / LARGEST_FACTOR, le=LARGEST_FACTOR)
 
     @property
     def width(self) -> int:

@@ -34,6 +34,7 @@ _LONGEST_NAME = 64
 """The most characters in the name of a mean."""
 LABEL, SQUARED_LABEL = "label", "squared_label"
 """Names of the means of a standardised quantity and of its square, from which R² follows."""
+_MEANS_OF_QUANTITY = {"loss", LABEL, SQUARED_LABEL, MEAN_ERROR.key}
 
 
 def cells_of(true: Indices, predicted: Indices) -> tuple[tuple[int, int, int], ...]:
@@ -108,7 +109,7 @@ class _Total:
 
 def _fit_of(means: dict[str, float]) -> Fit | None:
     """Return R² and the mean error, if these are the means of a quantity."""
-    if not means.keys() >= {"loss", LABEL, SQUARED_LABEL, MEAN_ERROR.key}:
+    if not means.keys() >= _MEANS_OF_QUANTITY:
         return None
     loss = max(0.0, means["loss"])
     variance = means[SQUARED_LABEL] - means[LABEL] ** 2
@@ -185,7 +186,9 @@ class PooledSums:
             return with_training(scores.score, self.training)
         means = self._all.means
         if fit := _fit_of(means):
-            return with_training(fit.score(max(0.0, means["loss"])), self.training)
+            others = {name: mean for name, mean in means.items() if name not in _MEANS_OF_QUANTITY}
+            score = fit.score(max(0.0, means["loss"])).model_copy(update={"metrics": others})
+            return with_training(score, self.training)
         known: dict[str, Any] = {
             name: means.pop(name)
             for name in CRITERIA

@@ -66,6 +66,7 @@ Problem = Literal[
     "no_budget",
     "own_noise",
     "last_only",
+    "too_noisy",
     "unapproved",
     Waiting,
 ]
@@ -100,6 +101,7 @@ PROBLEMS: dict[Problem, str] = {
     "no_budget": "the run needs more of its privacy budget than is left",
     "own_noise": "it has not agreed to share its noise in this way",
     "last_only": "it scores only the last model, to save its privacy budget",
+    "too_noisy": "its scores would be mostly noise; its own log has the exact ones",
     "unapproved": "it was asked for something else than it has approved",
     "undecided": "it has yet to approve or refuse the study",
     "declined": "it has refused the study",

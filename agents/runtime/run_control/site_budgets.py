@@ -72,7 +72,8 @@ class SiteBudgets:
                 hint="add `sources.model=additive`, or choose other `sites`",
             )
         epsilon = config.row_epsilon or max(self._left, MIN_ROW_EPSILON)
-        if short := [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < epsilon]:
+        short = [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < epsilon]
+        if short:
             remedy = (
                 f"use `row_epsilon={self._left:g}`" if self._left >= MIN_ROW_EPSILON else "ask for a larger --epsilon"
             )

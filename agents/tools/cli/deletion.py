@@ -105,6 +105,10 @@ async def _withdraw(site: str) -> None:
         state = ", and the run is still open" if run.started.run in still_open else ""
         typer.echo(f"  {run.started.run}: {_rounds_with(site, run)}{state}")
         typer.echo(f"    {how_to_repeat(run, valid)}")
+        if owner := run.started.owner:
+            typer.echo(f"    Let the researcher {owner} start it. A researcher sees only their own runs.")
+        if run.started.config.row_epsilon:
+            typer.echo("    The new fit spends privacy budget again.")
     typer.echo(STAYS_OF_A_SITE)
     if erased.is_replicated:
         typer.echo(STAYS_IN_A_CLUSTER)

@@ -48,6 +48,7 @@ def checked_name(name: str) -> str:
     except ValidationError:
         raise typer.BadParameter(
             "a site name has 1 to 40 letters, digits, '-' and '_', and begins with a letter or digit"
+            f"; {name[:50]!r} does not, or has letters beyond a to z"
         ) from None
 
 

@@ -68,7 +68,7 @@ async def _entries(site: str) -> list[AuditEntry]:
 
 
 def trail_lines(entries: Iterable[AuditEntry]) -> Iterator[str]:
-    """Yield a line for each entry. Equal reads of several sites share one, if they follow each other in a minute."""
+    """Yield a line for each entry. Equal reads of several sites share one, if they have the same second."""
     for _, group in groupby(entries, _line_key):
         first, *others = group
         sites = sorted({site for entry in (first, *others) for site in entry.sites})
@@ -78,7 +78,7 @@ def trail_lines(entries: Iterable[AuditEntry]) -> Iterator[str]:
 def _line_key(entry: AuditEntry) -> object:
     if entry.action != "read":
         return entry.id
-    return entry.token, entry.run, entry.detail, entry.time.replace(second=0, microsecond=0)
+    return entry.token, entry.run, entry.detail, entry.time.replace(microsecond=0)
 
 
 def _sentence(entry: AuditEntry, sites: list[str]) -> str:

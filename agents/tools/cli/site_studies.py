@@ -84,9 +84,9 @@ def _decision(book: StudyBook, request: Request) -> str:
     decision = book.load(request.name, Decision)
     if decision and verdict in ("approved", "declined"):
         return f"{'approved' if decision.approves else 'refused'} by {decision.by}"
-    if request.is_over:
-        return "none"
-    return "waits for you" if verdict == "undecided" else "not needed"
+    if verdict == "unasked":
+        return "not needed"
+    return "none" if request.is_over else "waits for you"
 
 
 def _print_study(book: StudyBook, request: Request) -> None:
@@ -95,10 +95,14 @@ def _print_study(book: StudyBook, request: Request) -> None:
     _print(f"{name} of {request.time:%Y-%m-%d %H:%M} UTC (content {request.digest[:SHOWN_DIGEST]}); {state}")
     if request.replaces:
         _print("note: it replaces other content of this name, or your site's options have changed")
-    if request.renewals:
+    if request.renewals and name == SUMMARY:
+        _print("note: the site has paid for a summary before, and studies work without a new one")
+    elif request.renewals:
         _print("note: it has had all the answers that you approved, and a new approval allows as many again")
     for line in request.lines:
         _print(line)
+    for misfit in request.misfits:
+        _print(f"only you see this: {misfit}")
     if name == SUMMARY:
         for line in book.content_file(request).read_text("utf-8").split("\n"):
             typer.echo(one_line(_NOISY_COUNTS.sub("[counts with noise]", line)))

@@ -1,4 +1,4 @@
-"""Keep a site's privacy budget in its folder. Each answer is paid for on the disk before it gets its noise."""
+"""Keep a site's privacy budget in its folder. Each answer is paid for on the disk before it leaves."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ BUDGET = ".budget"
 """The folder in a site's folder that has the ledger, and the summaries that were drawn."""
 ROUNDING = 1 + 1e-9
 """The shares of a cost may add up to so much more than it. The margin of the noise covers that."""
+_SMALLEST_REST = 0.01
+"""A smaller share of the budget is what the rounding of ε has left over, and is offered to no study."""
 
 
 class Account(BaseModel):
@@ -30,6 +32,7 @@ class Account(BaseModel):
         unshared: what it has cost if the sites that shared its noise have added none.
         seed: decides which rows the study holds out.
         versions: the digests of the files on which it has answered.
+        answers: the digests of the answers that are paid for.
         is_scored: whether its held-out rows have been used. It then gets no further answer.
         rows: the noisy number of rows in a summary.
     """
@@ -39,6 +42,7 @@ class Account(BaseModel):
     unshared: float = Field(default=0.0, ge=0, allow_inf_nan=False)
     seed: int = 0
     versions: frozenset[str] = frozenset()
+    answers: frozenset[str] = frozenset()
     is_scored: bool = False
     rows: int | None = None
 
@@ -66,6 +70,12 @@ class Ledger(BaseModel):
         """The cost of all answers so far."""
         return math.fsum(account.cost for account in self.accounts.values())
 
+    def epsilon_for(self, rest: float) -> float:
+        """Return the largest ε that a study can have if this cost is left."""
+        if rest < _SMALLEST_REST * cost_of(self.epsilon):
+            return 0.0
+        return min(self.epsilon, epsilon_affordable(rest))
+
     def share_of(self, name: str) -> float:
         """Return the share of the whole budget that the studies of this name have spent."""
         costs = [account.cost for account in self.accounts.values() if account.name == name]
@@ -74,12 +84,12 @@ class Ledger(BaseModel):
     def in_words(self) -> list[str]:
         """Return what is spent, what is left, and what the budget promises."""
         whole = cost_of(self.epsilon)
-        left = min(self.epsilon, epsilon_affordable(whole - self.cost))
+        left = self.epsilon_for(whole - self.cost)
         rest = f"a further study can have ε = {left:g}" if left >= MIN_ROW_EPSILON else "no further study is possible"
         lines = [
             f"privacy budget: ε = {self.epsilon:g} for each row (δ = 1e-5); {self.cost / whole:.0%} of it is spent, "
-            f"which is ε = {epsilon_spent(self.cost):.2f}; {rest}",
-            "with the whole budget, somebody who knows all other rows can guess a yes or no of one row in at most "
+            f"which is ε = {epsilon_spent(self.cost):.2f}; {rest} (the shares add up, and the ε do not)",
+            "with the whole budget, somebody who knows all other rows can guess a yes or no of one row in up to about "
             f"{best_guess(max(whole, self.cost)):.0%} of all cases, and without this site's answers in 50%",
         ]
         unshared = math.fsum(account.unshared for account in self.accounts.values())
@@ -162,7 +172,7 @@ class Budget:
         counts = [account.rows for account in self.ledger.accounts.values() if account.rows is not None]
         return SiteBudget(
             epsilon=self.epsilon,
-            left=min(self.epsilon, epsilon_affordable(self.available())),
+            left=self.ledger.epsilon_for(self.available()),
             rows=counts[-1] if counts else None,
             share_noise=self.share_noise,
         )

@@ -157,6 +157,8 @@ class FollowedRun:
         run = await self._in_thread("reading the study", self._read_study)
         request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
         consent = Consent(site.book, site.book.enter(request))
+        for misfit in request.misfits:
+            log.warning("%s: %s", self._run, misfit)
         if self.feed.finished is None:
             # No approval could help, and this refusal says nothing about the data.
             check_noise(site.setup, run)

@@ -190,6 +190,8 @@ async def serve_site(
             open_learner=open_learner,
             data=data,
         )
+        for option in site.book.dropped_limits(site.terms.limits):
+            log.warning("this site had %s at its last start, and now runs without that option", option)
         try:
             await data.begin()
             offer = SummaryOffer(site, listed)

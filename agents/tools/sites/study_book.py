@@ -29,6 +29,7 @@ M = TypeVar("M", bound=BaseModel)
 Verdict = Literal["approved", "unasked", "undecided", "declined"]
 """``unasked`` means that the site takes part without an approval."""
 _ASKS = "asks"
+_LIMITS = "limits"
 _HELD_BACK = "held-back"
 
 
@@ -43,6 +44,7 @@ class Request(BaseModel):
         by: who asks, as the coordinator states it.
         digest: stands for ``content``, the coordinator, and the site's own choices.
         lines: the request in plain words.
+        misfits: sentences on cells that do not fit. They have exact counts, so the log does not get them.
         content: the whole request, or the summary, as JSON. It has a file of its own.
         replaces: whether the site has had other content under this name.
         renewals: how often the run has asked for more answers than were approved. Each needs a new approval.
@@ -53,6 +55,7 @@ class Request(BaseModel):
     by: str
     digest: str
     lines: list[str]
+    misfits: list[str] = []
     content: str = Field(default="", exclude=True)
     time: datetime = Field(default_factory=_now)
     replaces: bool = False
@@ -120,6 +123,13 @@ class StudyBook:
             write_note(self.folder, "held_back" if reason else "released")
             self._write(self._files / _HELD_BACK, reason)
 
+    def dropped_limits(self, limits: list[str]) -> list[str]:
+        """Record the options that limit what leaves. Return those that the previous start had, and this one lacks."""
+        path = self._files / _LIMITS
+        earlier = path.read_text("utf-8").splitlines() if path.exists() else []
+        self._write(path, "\n".join(limits))
+        return [option for option in earlier if option not in limits]
+
     def command(self, verb: str, name: str) -> str:
         """Return a command about a study, as the operator types it in the present folder."""
         options = [] if self.folder == Path() else ["--out", str(self.folder)]
@@ -146,7 +156,7 @@ class StudyBook:
         """Record a request unless it is known, and return it as it is recorded."""
         known = self.load(request.name, Request)
         if known and known.digest == request.digest:
-            request = known.model_copy(update={"is_over": False, "lines": request.lines})
+            request = known.model_copy(update={"is_over": False, "lines": request.lines, "misfits": request.misfits})
         else:
             request = request.model_copy(update={"replaces": known is not None})
             self._write(self.content_file(request), request.content)

@@ -34,6 +34,13 @@ class SiteTerms:
     policy: ClientPolicy
 
     @property
+    def limits(self) -> list[str]:
+        """The options that keep something at the site, and that its folder does not remember."""
+        options = [f"--without {name!r}" for name in self.setup.without]
+        options += [f"--helper {name}" for name in self.policy.pins]
+        return [*options, "--keep-scores"] if self.setup.keeps_scores else options
+
+    @property
     def choices(self) -> dict[str, object]:
         """The options that decide what leaves in a run. An approval does not outlast a change of these."""
         setup = self.setup
@@ -78,7 +85,12 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
         "dataset": run.dataset.model_dump(mode="json", exclude_unset=True),
         "site": terms.choices,
     }
-    return _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
+    request = _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
+    if terms.setup.budget and run.dataset.table:
+        from fedbus.agents.tools.sites.private.reading import misfits
+
+        request.misfits = [*map(one_line, misfits(terms.setup, run.dataset.table))]
+    return request
 
 
 def _request(name: str, by: str, lines: Iterable[str], content: str, terms: SiteTerms) -> Request:

@@ -83,7 +83,18 @@ class SummaryOffer:
         self._explained = None
         if version.summary is not None:
             self._digest = hashlib.sha256(version.summary).hexdigest()
-            self._consent = Consent(site.book, site.book.enter(summary_request(site.terms, version.summary)))
+            request = summary_request(site.terms, version.summary)
+            if self._would_pay_again():
+                # A forgotten option must not spend budget, so even a site that does not ask needs an approval.
+                request.renewals = 1
+            self._consent = Consent(site.book, site.book.enter(request))
+
+    def _would_pay_again(self) -> bool:
+        """Return whether the site has paid for another summary than the present one."""
+        budget = self._site.setup.budget
+        if budget is None or self._digest in budget.ledger.accounts:
+            return False
+        return budget.ledger.share_of(SUMMARY) > 0
 
     def _why_withheld(self) -> Waiting | None:
         """Return a missing approval first, because that says nothing about the data."""

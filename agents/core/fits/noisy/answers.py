@@ -24,6 +24,9 @@ SIDE_WEIGHT = 0.125
 """The weight of the count and of the squared residuals in an answer. Together they take 3 % of its budget."""
 MAIN_WEIGHT = math.sqrt(1 - 2 * SIDE_WEIGHT * SIDE_WEIGHT)
 _SIDE_SUMS = 2
+_SMALLEST_FEATURE = 1e-30
+_SMALLEST_LOGIT = -100.0
+"""Some processors are slow with numbers that underflow, by which a crafted model could make one row take long."""
 
 
 class StepSums(NamedTuple):
@@ -68,7 +71,8 @@ def bounded_answer(kind: Kind, state: NoisyState, rows: Rows) -> Floats:
 
 def in_blocks(rows: Rows) -> Iterator[Rows]:
     """Yield the rows in parts, so that the memory for their features stays small."""
-    for first in range(0, len(rows), BLOCK_ROWS):
+    # No rows make a block too. Otherwise the time of an answer would tell whether a crafted schema has left one row.
+    for first in range(0, max(1, len(rows)), BLOCK_ROWS):
         yield rows[first : first + BLOCK_ROWS]
 
 
@@ -104,7 +108,9 @@ def features_of(predictor: Predictor, rows: Rows) -> Floats:
         below, above, weights = _places(features.knots, rows.columns[features.input])
         values = np.array(features.values)
         parts.append(values.take(below, axis=1) * (1 - weights) + values.take(above, axis=1) * weights)
-    return np.vstack(parts)
+    all_features = np.vstack(parts)
+    all_features[np.abs(all_features) < _SMALLEST_FEATURE] = 0
+    return all_features
 
 
 def _by_row(matrix: Floats, columns: Floats) -> Floats:
@@ -133,7 +139,7 @@ def corners_of(classes: int) -> Floats:
 def probabilities_of(outputs: Floats) -> Floats:
     """Return the probability of each class [classes, n]. Its logit is the product of its corner and the outputs."""
     logits = _by_row(corners_of(len(outputs) + 1), outputs)
-    odds = np.exp(logits - logits.max(axis=0))
+    odds = np.exp((logits - logits.max(axis=0)).clip(min=_SMALLEST_LOGIT))
     return np.asarray(odds / odds.sum(axis=0))
 
 

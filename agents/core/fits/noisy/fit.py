@@ -124,7 +124,7 @@ class NoisyFit(Fit[Rows]):
             if not self.exact.has_curves or variable is study.label:
                 # Rows with such a gap are left out, so this count is only noise.
                 own[-1] = 0
-            if histograms.has_fixed_knots(variable):
+            if histograms.fixed_knots(variable):
                 mean = histograms.averaged(asked, own, state.stage)
                 found.append(histograms.clear_levels(mean, noise / math.sqrt(COUNT_ROUNDS)) if is_last else mean)
             else:
@@ -169,7 +169,7 @@ def state_of(model: TableModel) -> NoisyState:
 
 def _coefficients(study: Study, knots: int) -> int:
     """Return the most coefficients of an additive model with so many knots in a curve."""
-    widths = [2 if variable.is_yes_no else len(variable.levels) or knots for variable in study.inputs]
+    widths = [histograms.fixed_knots(variable) or knots for variable in study.inputs]
     for_gaps = len(study.inputs)
     return study.outputs * (1 + sum(widths) + for_gaps)
 

@@ -31,15 +31,15 @@ _ROUNDING_SHARE = 0.5
 """A knot is rounded to a power of ten below this share of the distance to its neighbours."""
 
 
-def has_fixed_knots(variable: Variable) -> bool:
-    """Return whether the schema names all values of a variable."""
-    return bool(variable.levels) or variable.is_yes_no
+def fixed_knots(variable: Variable) -> int:
+    """Return the number of a variable's values if the schema names them all, or else 0."""
+    return 2 if variable.is_yes_no else len(variable.levels)
 
 
 def first_histogram(variable: Variable) -> Histogram:
     """Return the knots of the first round, which follow from the schema."""
-    if has_fixed_knots(variable):
-        return Histogram(knots=tuple(range(len(variable.levels) or 2)))
+    if fixed_knots(variable):
+        return Histogram(knots=tuple(range(fixed_knots(variable))))
     knots = variable.centre + variable.spread * np.array(_FIRST_KNOTS)
     for value in reversed(_COMMON_VALUES):
         if knots[0] < value < knots[-1]:

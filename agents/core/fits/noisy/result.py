@@ -13,7 +13,7 @@ from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import Floats, Solved
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.noisy.design import Design
-from fedbus.agents.core.fits.noisy.histograms import has_fixed_knots
+from fedbus.agents.core.fits.noisy.histograms import fixed_knots
 from fedbus.agents.core.fits.noisy_state import NoisyState
 from fedbus.agents.core.fits.notes import predicted_in_words
 from fedbus.agents.core.fits.study import MISSING, Study
@@ -71,7 +71,7 @@ def _lines(study: Study, state: NoisyState) -> Iterator[Characteristic]:
     """Yield the counts of categories and of gaps. The histograms are too rough for the mean of a number."""
     *inputs, label = zip(study.variables, state.histograms, strict=True)
     for variable, histogram in (label, *inputs):
-        names = map(variable.text, histogram.knots) if has_fixed_knots(variable) else ()
+        names = map(variable.text, histogram.knots) if fixed_knots(variable) else ()
         counts = [*zip(names, histogram.counts, strict=False), (MISSING, histogram.counts[-1])]
         for level, count in counts:
             if rows := round(min(count, state.rows)):
@@ -80,11 +80,12 @@ def _lines(study: Study, state: NoisyState) -> Iterator[Characteristic]:
 
 def _notes(design: Design, state: NoisyState) -> Iterator[str]:
     yield (
-        "All counts and scores have noise, so they do not add up, and small counts are missing. Scores are rough, and "
-        "the AUC of all sites is the mean of their own. Each site sees its exact scores, also for its model alone."
+        "All counts have noise, so they do not add up, and small ones are missing. Noise can move a site's score by "
+        "0.1 or more, so do not rank the sites by it. Each site's log has its exact score, and that of its model alone."
     )
     if state.missed:
         yield f"Some or all rounds went on without {some_of(state.missed, _SHOWN_NAMES)}."
     used = {term.input for term in design.basis.terms}
-    if unused := [variable.name for index, variable in enumerate(design.study.inputs) if index not in used]:
+    unused = [variable.name for index, variable in enumerate(design.study.inputs) if index not in used]
+    if unused:
         yield f"The model leaves out columns that show only one value in the noise: {some_of(unused, _SHOWN_NAMES)}."

@@ -18,16 +18,19 @@ from fedbus.agents.core.schemas.real_users import ScoreSums
 _HITS_WEIGHT = 0.35
 _PAIRS_WEIGHT = math.sqrt(1 - _HITS_WEIGHT**2)
 """The weights of the counts of wrong and right predictions, and of the pairs. Their squares add up to 1."""
+_QUANTITY_WEIGHTS = np.sqrt([0.06, 0.06, 0.35, 0.08, 0.45])
+"""The same for the count, the labels, their squares, the errors and their squares. R² rests on the squares."""
 _FEWEST_CASES = 6
 """Fewest rows of a class that gets an AUC, in deviations of the noise. That AUC then has a noise of about 0.13."""
-_QUANTITY_SUMS = 5
+_NOISIEST_R2 = 0.13
+"""A site sends no R² whose noise has a larger standard deviation."""
 _FEWEST_ROWS = 20
 """Fewest rows of a score, in deviations of the noise. With fewer, the score would be mostly noise."""
 
 
 def bounded_scores(predictor: Predictor, rows: Rows) -> Floats:
     """Return the sums of labelled rows, still without noise."""
-    parts = [outputs_of(predictor, features_of(predictor, part)) for part in (rows[:0], *in_blocks(rows))]
+    parts = [outputs_of(predictor, features_of(predictor, part)) for part in in_blocks(rows)]
     outputs = np.hstack(parts)
     return _class_sums(outputs, rows) if rows.study.label.levels else _quantity_sums(outputs[0], predictor, rows)
 
@@ -61,7 +64,7 @@ def _quantity_sums(estimates: Floats, predictor: Predictor, rows: Rows) -> Float
     errors = np.abs(labels - estimates).clip(max=1)
     labels = labels.clip(-1, 1)
     parts = np.array([np.ones(len(rows)), labels, labels**2, errors, errors**2])
-    return np.asarray(parts.sum(axis=1) / math.sqrt(_QUANTITY_SUMS))
+    return np.asarray(parts.sum(axis=1) * _QUANTITY_WEIGHTS)
 
 
 def scores_in(sums: Floats, noise: float, predictor: Predictor, study: Study) -> ScoreSums | None:
@@ -69,14 +72,14 @@ def scores_in(sums: Floats, noise: float, predictor: Predictor, study: Study) ->
     rows = _rows_in(sums, study)
     if rows < max(_FEWEST_ROWS * noise, 1):
         return None
-    means = _class_means(sums, noise) if study.label.levels else _quantity_means(sums, predictor, study)
+    means = _class_means(sums, noise) if study.label.levels else _quantity_means(sums, noise, predictor, study)
     return ScoreSums(examples=round(rows), means=means) if means else None
 
 
 def _rows_in(sums: Floats, study: Study) -> float:
     if study.label.levels:
         return float(sums[:2].sum()) / _HITS_WEIGHT
-    return float(sums[0]) * math.sqrt(_QUANTITY_SUMS)
+    return float(sums[0] / _QUANTITY_WEIGHTS[0])
 
 
 def _class_means(sums: Floats, noise: float) -> dict[str, float]:
@@ -97,12 +100,22 @@ def _share_right(wrong_and_right: Floats) -> float:
     return float(np.clip(wrong_and_right[1] / wrong_and_right.sum(), 0, 1))
 
 
-def _quantity_means(sums: Floats, predictor: Predictor, study: Study) -> dict[str, float]:
-    label, squared_label, error, squared_error = (sums[1:] / sums[0]).tolist()
+def _quantity_means(sums: Floats, noise: float, predictor: Predictor, study: Study) -> dict[str, float]:
+    """Return the means from which R² follows and the deviation of its noise, or nothing if the noise hides R²."""
+    divisors = _QUANTITY_WEIGHTS * _rows_in(sums, study)
+    _, label, squared_label, error, squared_error = (sums / divisors).tolist()
+    _, _, noise_of_variance, _, noise_of_loss = (noise / divisors).tolist()
+    variance = squared_label - label**2
+    if variance <= 0:
+        return {}
+    noise_of_r2 = math.hypot(noise_of_loss, noise_of_variance * squared_error / variance) / variance
+    if noise_of_r2 > _NOISIEST_R2:
+        return {}
     in_spreads = predictor.reach / study.label.spread
     return {
         "loss": squared_error * in_spreads**2,
         LABEL: label * in_spreads,
         SQUARED_LABEL: squared_label * in_spreads**2,
         MEAN_ERROR.key: error * predictor.reach,
+        "noise_of_r2": noise_of_r2,
     }

@@ -14,7 +14,7 @@ import numpy as np
 from fedbus.agents.core.fits.algebra import applied, product
 from fedbus.agents.core.fits.basis import Curve, Levels, Slope, Term
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.noisy.histograms import has_fixed_knots, moments_of, ranks_of, shares_of, smooth_step
+from fedbus.agents.core.fits.noisy.histograms import fixed_knots, moments_of, ranks_of, shares_of, smooth_step
 from fedbus.agents.core.fits.noisy_state import Histogram
 from fedbus.agents.core.fits.study import Variable
 
@@ -94,7 +94,7 @@ def _waves(places: Floats, count: int) -> Floats:
 
 def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
     """Return a slope or the effects of categories. Each category of the schema gets one, however rare it is."""
-    if not has_fixed_knots(variable):
+    if not fixed_knots(variable):
         return _slope(index, histogram)
     counts = histogram.counts[:-1]
     levels = list(range(len(counts)))

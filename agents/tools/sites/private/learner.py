@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from fedbus.agents.core.fits.interface import UNIT
@@ -77,7 +76,7 @@ class NoisyLearner:
         stage = state_of(self.model_in(parameters)).stage
         if stage == ROUNDS:
             raise SiteProblemError("many_steps", "the coordinator asks for a step after the last one")
-        sums = partial(self._fit.sums, self.rows.training, parameters.tobytes())
+        sums = self._fit.sums(self.rows.training, parameters.tobytes())
         share = self._fit.stages[stage].share
         answer = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
         return Trained(NO_DELTA, 1, sums=answer)
@@ -87,7 +86,9 @@ class NoisyLearner:
         if self._fit.sharing == 1:
             return spec.base_model.sha256
         helpers = statements_in(spec)
-        if not helpers or any(each.min_users < self._fit.sharing or each.max_staleness for each in helpers):
+        fewest_sites = min((helper.min_users for helper in helpers), default=0)
+        mixes_rounds = any(helper.max_staleness for helper in helpers)
+        if fewest_sites < self._fit.sharing or mixes_rounds:
             message = f"the helpers do not promise that each sum has {self._fit.sharing} sites"
             raise SiteProblemError("own_noise", message, hint="ask the coordinator why")
         # The same answer in two sums would show in their difference, with only a share of the noise.
@@ -100,12 +101,12 @@ class NoisyLearner:
             return "last_only"
         if self._setup.keeps_scores:
             return "kept"
-        sums = partial(bounded_scores, state.predictor, self.rows.held_out)
+        sums = bounded_scores(state.predictor, self.rows.held_out)
         answer = self._releases.of_held_out(f"scores of {task.spec.base_model.sha256}", self.rows.version, sums)
         if answer is None:
             return "kept"
         scores = scores_in(answer / UNIT, deviation_for(self._releases.cost), state.predictor, self._study)
-        return UserSums(parts=(scores,)) if scores else "too_few"
+        return UserSums(parts=(scores,)) if scores else "too_noisy"
 
     def save(self, parameters: Vector, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""

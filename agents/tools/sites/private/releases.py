@@ -1,4 +1,4 @@
-"""Let the answers of one study leave a site: pay for each, add its noise, and keep it in case it is asked again.
+"""Let the answers of one study leave a site: add noise to each, keep it in case it is asked again, and pay for it.
 
 Training rows and held-out rows are different rows, so both can spend the study's whole cost. That needs the same
 division in all answers, so a study whose files have changed gets no scores.
@@ -7,7 +7,6 @@ division in all answers, so a study whose files have changed gets no scores.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
@@ -62,12 +61,12 @@ class Releases:
         """Free what the study has not spent."""
         self._budget.release(self._key)
 
-    def of_training(self, question: str, share: float, version: str, sums: Callable[[], Floats]) -> Integers:
+    def of_training(self, question: str, share: float, version: str, sums: Floats) -> Integers:
         """Return bounded sums over the training rows with noise. Raise SiteProblemError beyond the study's cost."""
-        if (earlier := self._earlier(question)) is not None:
-            return earlier
         cost = self.cost * share
         with self._budget.lock:
+            if (earlier := self._earlier(question)) is not None:
+                return earlier
             account = self._account.model_copy()
             account.cost += cost
             account.unshared += cost * self._sharing
@@ -75,41 +74,44 @@ class Releases:
             if account.is_scored or account.cost > self.cost * ROUNDING:
                 message = "the coordinator asks for more answers than the study's ε pays for"
                 raise SiteProblemError("many_steps", message, hint="ask the coordinator why")
-            self._pay(account)
-        return self._released(question, sums(), cost * self._sharing)
+            return self._paid(question, with_noise(sums, cost * self._sharing, self._budget.random_bytes), account)
 
-    def of_held_out(self, question: str, version: str, sums: Callable[[], Floats]) -> Integers | None:
+    def of_held_out(self, question: str, version: str, sums: Floats) -> Integers | None:
         """Return bounded sums over the held-out rows with all the noise, or None if the study can have no more."""
-        if (earlier := self._earlier(question)) is not None:
-            return earlier
         with self._budget.lock:
+            if (earlier := self._earlier(question)) is not None:
+                return earlier
             account = self._account.model_copy()
             if account.is_scored or account.versions != {self._division(version)}:
                 return None
             account.cost = max(account.cost, self.cost)
             account.unshared = max(account.unshared, self.cost)
             account.is_scored = True
-            self._pay(account)
-        return self._released(question, sums(), self.cost)
+            return self._paid(question, with_noise(sums, self.cost, self._budget.random_bytes), account)
 
     def _division(self, version: str) -> str:
-        return hashlib.sha256(f"{self.seed} {version}".encode()).hexdigest()
-
-    def _pay(self, account: Account) -> None:
-        if not self._budget.pay(self._key, account):
-            raise too_costly(self._budget, self._run)
+        return _digest(f"{self.seed} {version}".encode())
 
     def _file(self, question: str) -> Path:
         # An answer with a share of the noise must not serve a run without masks that claims the same identity.
         asked = f"{self._run.started.model_dump_json()} {question}"
-        return self._run.folder / f"answer-{hashlib.sha256(asked.encode()).hexdigest()}"
+        return self._run.folder / f"answer-{_digest(asked.encode())}"
 
     def _earlier(self, question: str) -> Integers | None:
-        """Return the answer that a question has had. With new noise, the coordinator could average the two."""
+        """Return the paid answer that a question has had. With new noise, the coordinator could average the two."""
         path = self._file(question)
-        return np.fromfile(path, "<i8") if path.exists() else None
+        content = path.read_bytes() if path.exists() else b""
+        return np.frombuffer(content, "<i8") if _digest(content) in self._account.answers else None
 
-    def _released(self, question: str, sums: Floats, cost: float) -> Integers:
-        answer = with_noise(sums, cost, self._budget.random_bytes)
-        write_atomically(self._file(question), answer.astype("<i8").tobytes())
+    def _paid(self, question: str, answer: Integers, account: Account) -> Integers:
+        """Store an answer, and then pay for it. In the other order, a crash would make the site pay twice."""
+        content = answer.astype("<i8").tobytes()
+        write_atomically(self._file(question), content)
+        account.answers |= {_digest(content)}
+        if not self._budget.pay(self._key, account):
+            raise too_costly(self._budget, self._run)
         return answer
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()

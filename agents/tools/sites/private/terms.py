@@ -10,7 +10,6 @@ from fedbus.agents.core.fits.study import study_of
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_spent
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.agents.tools.sites.private.reading import misfits
 from fedbus.agents.tools.sites.private.releases import key_of, too_costly
 
 
@@ -60,5 +59,3 @@ def noisy_lines(setup: SiteSetup, run: SiteRun) -> Iterator[str]:
     yield f"budget: it takes {cost / whole:.0%} of your ε = {budget.epsilon:g}, of which {left / whole:.0%} was left"
     forecast = cost_in_words(fit, study_of(table, run.dataset.scaling), budget.rows * fit.sites)
     yield f"cost of the noise: if each site has as many rows as this one, {forecast}"
-    for misfit in misfits(setup, table):
-        yield f"only you see this: {misfit}"

@@ -68,6 +68,7 @@ export const PROBLEMS = {
   no_budget: 'the run needs more of its privacy budget than is left',
   own_noise: 'it has not agreed to share its noise in this way',
   last_only: 'it scores only the last model, to save its privacy budget',
+  too_noisy: 'its scores would be mostly noise; its own log has the exact ones',
   unapproved: 'it was asked for something else than it has approved',
   undecided: 'it has yet to approve or refuse the study',
   declined: 'it has refused the study',

@@ -51,7 +51,7 @@ def any_request(random: np.random.Generator) -> tuple[NoisyState, Rows]:
         coefficients=tuple(coefficients.ravel()),
         centre=float(numbers(LARGEST_NUMBER)),
         reach=random.choice([1 / LARGEST_NUMBER, 1, LARGEST_NUMBER]),
-        hessian_scale=random.choice([5e-324, 1, 4, LARGEST_FACTOR]),
+        hessian_scale=random.choice([1 / LARGEST_FACTOR, 1, 4, LARGEST_FACTOR]),
     )
     state = NoisyState(stage=5, histograms=[Histogram(knots=knots(values)) for values in columns], predictor=predictor)
     state.check(study)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pandas as pd
@@ -11,7 +12,7 @@ import pytest
 
 from benchmarks.fits.epsilon import costs_of
 from fedbus.agents.core.fits.interface import UNIT
-from fedbus.agents.core.fits.noisy_plan import ROUNDS
+from fedbus.agents.core.fits.noisy_plan import ROUNDS, SHARES
 from fedbus.agents.core.privacy.row_budget import epsilon_spent
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.protection import ProtectionSpec
@@ -55,6 +56,19 @@ def test_a_repeated_question_gets_the_same_noise_and_the_budget_outlasts_a_resta
     again.scores(again.state(ROUNDS))
     with pytest.raises(SiteProblemError, match=r"has ε = 1\.4\d left"):
         Asked(restarted(site), name="second", row_epsilon=2.5)
+
+
+@pytest.mark.parametrize("writer", ["budget", "private.releases"])
+def test_a_crash_before_either_write_costs_one_answer_in_all(writer, monkeypatch):
+    site = site_with(cohort(0))
+    study = Asked(site)
+    with monkeypatch.context() as patch:
+        patch.setattr(f"fedbus.agents.tools.sites.{writer}.write_atomically", Mock(side_effect=SystemExit))
+        with pytest.raises(SystemExit):
+            study.sums(study.state())
+    site = restarted(site)
+    Asked(site).sums(study.state())
+    assert site.budget.ledger.share_of("heart") == pytest.approx(SHARES["linear"].stages[-1].share)
 
 
 def test_an_open_study_reserves_its_cost_and_a_cancelled_one_frees_the_rest():
@@ -103,7 +117,7 @@ def test_a_share_of_the_noise_never_leaves_without_masks():
 def test_a_site_adds_its_whole_share_of_the_noise():
     site = site_with(cohort(0))
     run = Asked(site).site.run
-    noise = Releases(site.budget, run, 3, sharing=5).of_training("", 1, "", lambda: np.zeros(20_000)) / UNIT
+    noise = Releases(site.budget, run, 3, sharing=5).of_training("", 1, "", np.zeros(20_000)) / UNIT
 
     assert epsilon_spent(1 / (5 * noise.var())) == pytest.approx(3, rel=0.02)
     assert epsilon_spent(1 / noise.var()) == pytest.approx(7.7, rel=0.02)
