@@ -23,7 +23,10 @@ from fedbus.agents.tools.sites.private.releases import Releases
 from fedbus.agents.tools.sites.private.summary import pay_for_summary
 from fedbus.agents.tools.sites.site_data import merged_schema
 from fedbus.bus.errors import FedbusError
+from fedbus.data.sites.single_cells import cells_of, numbers_of
+from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import QuantityLabel, SchemaFile
+from fedbus.data.tables.table import table_of_frame
 from tests.fits import by_statsmodels, cohort
 from tests.private_site import Asked, site_with
 from tests.unit.agents.tools.sites.test_fits import SITES, command, events, fit, own_folder
@@ -189,3 +192,9 @@ def test_kept_scores_cost_nothing():
     study.sums(study.state())
     assert study.scores(study.state(ROUNDS)).problem == "kept"
     assert site.budget.ledger.share_of("heart") < 0.1
+
+
+def test_typed_dates_and_truth_values_are_read_like_written_ones():
+    table = table_of_frame(pd.DataFrame({"day": pd.to_datetime(["1970-01-03", None]), "flag": [True, False]}))
+    np.testing.assert_array_equal(numbers_of("date", cells_of(table, "day"), Notation()), [2, np.nan])
+    np.testing.assert_array_equal(numbers_of("yes-no", cells_of(table, "flag"), Notation()), [1, 0])
