@@ -54,5 +54,5 @@ class SiteDataIndex:
 def _has_numbers(data: UserJoined | UpdateSubmitted | UserEvaluated) -> bool:
     """Return False for an event that only says why a site sends nothing."""
     if isinstance(data, UserEvaluated):
-        return bool(data.score or data.description)
+        return bool(data.score or data.sums or data.description)
     return isinstance(data, UpdateSubmitted) or data.problem is None
