@@ -356,7 +356,7 @@ class RunView(RunPhase):
         client.trained_images += data.metrics.trained_images
         client.train_s += data.metrics.train_s
         if user := self.real_users.get(data.user):
-            # In a fit, a site tells its rows when it joins, or not at all.
+            # In a fit, a site reports its number of rows when it joins, or not at all.
             has_count = self.has.user_figures and not self.has.fit
             user.examples = user.examples or (data.metrics.examples if has_count else None)
             if self.rounds[data.round].tasks[data.user].counts:

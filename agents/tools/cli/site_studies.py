@@ -72,7 +72,8 @@ def _print_table(book: StudyBook) -> None:
     console.print(table if requests else "no study has reached this site yet")
     for line in ledger.in_words() if ledger else ():
         _print(line)
-    waiting = [request for request in requests if not request.is_over and book.verdict(request) == "undecided"]
+    still_open = [request for request in requests if not request.is_over]
+    waiting = [request for request in still_open if book.verdict(request) == "undecided"]
     if waiting:
         typer.echo(f"next: {book.command('studies', waiting[0].name)}")
     if not book.asks:

@@ -35,7 +35,7 @@ class Encoding(NamedTuple):
 
     Attributes:
         values: the features at the knots and in a gap [features, knots + 1].
-        covariance: that of the features, as far as the histogram tells it.
+        covariance: the covariance of the features, estimated from the histogram.
         columns, offsets: the features are ``columns`` times the term's columns, plus ``offsets``.
     """
 
