@@ -14,6 +14,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 from pydantic import AwareDatetime, Field, model_validator
 
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
+from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitProgress, RowsDescription
@@ -146,6 +147,8 @@ class RunStarted(Payload):
     )
     findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
     fit: FitProgress | None = optional(None, "only in fits, whose models are JSON objects: what round 1 needs")
+    head: HeadCounts | None = optional(None, "only with class sums: what the base model rests on")
+    server_state: Ref | None = optional(None, "only with class sums: those of the class names and trusted examples")
     by: Person = optional("", "only in live runs at sites: who started the run; empty if unknown")
     owner: Name | None = optional(None, "the researcher whose tokens open the run, if a researcher started it")
 
@@ -278,6 +281,7 @@ class RoundPlanned(RoundPayload):
     )
     protection: RoundProtection | None = optional(None, "only in protected runs")
     sums: int = optional(0, "only in fits: number of 64-bit integers in an update", ge=0, le=MAX_SUMS)
+    without: Removal | None = optional(None, "only with class sums: earlier answers that the round takes out")
 
     @property
     def values(self) -> int:
@@ -518,6 +522,7 @@ class ModelPublished(RoundPayload):
         0, "running variances of batch norms that the updates made negative; they keep their earlier values", ge=0
     )
     fit: FitProgress | None = optional(None, "only in fits, whose models are JSON objects: what comes next")
+    head: HeadCounts | None = optional(None, "only with class sums: what the model rests on")
 
 
 class UserEvaluated(UserPayload):

@@ -13,6 +13,7 @@ from typing import Annotated, Any, Literal, NamedTuple, Self, get_args
 from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, SUMS, FitName
@@ -697,7 +698,17 @@ class RunConfig(Frozen):
         """Encoding of the updates that clients upload."""
         if self.protection is not None:
             return MASKED
-        return SUMS if self.fit else self.training.encoding
+        return SUMS if self.sends_sums else self.training.encoding
+
+    @property
+    def has_class_sums(self) -> bool:
+        """Whether the server solves for a linear head, in which each example counts once."""
+        return self.strategy == CLASS_SUMS
+
+    @property
+    def sends_sums(self) -> bool:
+        """Whether an update is sums over examples, and not a change of trained weights."""
+        return self.fit is not None or self.has_class_sums
 
     @property
     def noise_sharers(self) -> int:

@@ -185,6 +185,15 @@ export type RoundPrivacy = Checked<typeof RoundPrivacy>;
 export const FitProgress = record({ sums: integer(0), result: optional(Ref), begins_again: withDefault(flag, false) });
 export type FitProgress = Checked<typeof FitProgress>;
 
+/** What a head from class sums rests on. */
+export const HeadCounts = record({
+  answers: integer(0),
+  trusted: integer(0),
+  doubted: integer(0),
+  first_removable: integer(0),
+});
+export type HeadCounts = Checked<typeof HeadCounts>;
+
 /** The aggregator combined the updates of a round into the new global model. */
 export const ModelPublished = record({
   run: text(),
@@ -193,6 +202,7 @@ export const ModelPublished = record({
   updates: integer(0),
   privacy: optional(RoundPrivacy),
   fit: optional(FitProgress),
+  head: optional(HeadCounts),
 });
 export type ModelPublished = Checked<typeof ModelPublished>;
 
@@ -219,6 +229,14 @@ export type RoundFailed = Checked<typeof RoundFailed>;
 export const RoundProtection = record({ clip_norm: real, participations: integer(1) });
 export type RoundProtection = Checked<typeof RoundProtection>;
 
+/** The part of a head's sums that the operator takes out. */
+export const Removal = record({
+  rounds: withDefault(list(integer(0)), []),
+  visitors: withDefault(list(text()), []),
+  after: optional(integer(0)),
+});
+export type Removal = Checked<typeof Removal>;
+
 /** The dispatcher accepted a requested round and decided how it is trained. */
 export const RoundPlanned = record({
   run: text(),
@@ -232,6 +250,7 @@ export const RoundPlanned = record({
   server_state: optional(Ref),
   protection: optional(RoundProtection),
   sums: withDefault(integer(0), 0),
+  without: optional(Removal),
 });
 export type RoundPlanned = Checked<typeof RoundPlanned>;
 
@@ -345,6 +364,8 @@ export const RunStarted = record({
   attackers: withDefault(list(text()), []),
   forked_from: optional(ForkedFrom),
   fit: optional(FitProgress),
+  head: optional(HeadCounts),
+  server_state: optional(Ref),
   by: withDefault(text(), ''),
   owner: optional(text()),
 });

@@ -1,0 +1,38 @@
+"""The values that the events of a run with class sums contain. ``fedbus.agents.core.heads`` explains such runs."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import Field
+
+from fedbus.agents.core.schemas.results import Count
+from fedbus.bus.schemas.values import Frozen, Name, RoundNumber, optional
+
+CLASS_SUMS = "class-sums"
+"""Name of the strategy that solves for a linear head."""
+MAX_REMOVED = 100
+"""Most rounds, and most visitors, that one request takes out."""
+
+
+class Removal(Frozen):
+    """The part of a head's sums that the operator takes out."""
+
+    rounds: Annotated[tuple[RoundNumber, ...], Field(max_length=MAX_REMOVED)] = optional(
+        (), "the rounds whose answers no longer count"
+    )
+    visitors: Annotated[tuple[Name, ...], Field(max_length=MAX_REMOVED)] = optional(
+        (), "the clients whose answers so far no longer count; masks hide these parts"
+    )
+    after: RoundNumber | None = optional(None, "the answers of all later rounds no longer count")
+
+
+class HeadCounts(Frozen):
+    """What a head from class sums rests on."""
+
+    answers: Count = Field(description="examples of users in the head, from all rounds so far")
+    trusted: Count = Field(description="the operator's examples in it")
+    doubted: Count = Field(
+        description="further answers that are left out, because the trusted examples contradict them"
+    )
+    first_removable: RoundNumber = Field(description="answers can be taken out from this round on")
