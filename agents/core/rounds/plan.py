@@ -337,7 +337,9 @@ class RunState:
 
     @property
     def _fit(self) -> FitProgress | None:
-        """What a fit needs after its newest model."""
+        """What a fit needs after its newest model. With class sums, every round needs the same."""
+        if self.started.config.has_class_sums:
+            return self.started.fit
         return (self._last_model or self.started).fit
 
     def _busy_at(self, number: int) -> Collection[str]:
@@ -383,9 +385,11 @@ class RunState:
             return terms
         newest = self.newest_model(number)
         base = started.base_model or newest
-        if self._fit and (base != newest or len(picked) < len(self.users)):
+        if config.fit and (base != newest or len(picked) < len(self.users)):
             reason = "a round of a fit cannot have another base model or a fraction of the users"
             return RoundFailed(run=self.run, round=number, reason=reason)
+        # Momentum fits only the model that it was published with. Class sums do not depend on the base model.
+        keeps_state = base == newest or config.has_class_sums
         return PlanRound(
             started=started,
             base_model=base,
@@ -394,8 +398,7 @@ class RunState:
             quorum=max(budget.min_users, self._quorum(started, tasks)),
             learning_rate=learning_rate_of(config, round_since_origin(self.started, number)),
             deadline_s=started.deadline_s or config.quorum.deadline_s,
-            # The server state, such as momentum, fits only the model that it was published with.
-            server_state=self._server_state(number) if base == newest else None,
+            server_state=self._server_state(number) if keeps_state else None,
             largest_value=self._largest_value(users) if self._busy is None else self._largest_value_of_all,
             terms=terms,
             sums=self._fit.sums if self._fit else 0,
@@ -435,7 +438,9 @@ class RunState:
             return before.planned.server_state
         if before and before.published:
             return before.published.server_state
-        return origin.server_state if origin is not None else None
+        if origin is not None:
+            return origin.server_state or self.started.server_state
+        return self.started.server_state
 
     def picked(self, number: int, fraction: float | None = None) -> tuple[str, ...]:
         """Return the users selected for a round at random, in the order of the dataset.

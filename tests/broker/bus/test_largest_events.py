@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.labels.labels import MAX_DATA_BYTES, MAX_DROPPED, fitting
-from fedbus.agents.core.schemas import events, fits, protection, results
+from fedbus.agents.core.schemas import class_sums, events, fits, protection, results
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.real_users import DOUBTS
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LabellingSpec, RunConfig, TrainingSpec
@@ -89,6 +89,15 @@ GROUP = fits.CalibrationGroup(outcome=49, rows=results.LARGEST_COUNT, predicted=
 FIELDS: dict[str, Any] = {
     "fit": fits.FitProgress(sums=fits.MAX_SUMS, result=REF, begins_again=True),
     "sums": fits.MAX_SUMS,
+    "head": class_sums.HeadCounts(
+        answers=results.LARGEST_COUNT,
+        trusted=results.LARGEST_COUNT,
+        doubted=results.LARGEST_COUNT,
+        first_removable=1_000_000,
+    ),
+    "without": class_sums.Removal(
+        rounds=(1_000_000,) * class_sums.MAX_REMOVED, visitors=(NAME,) * class_sums.MAX_REMOVED, after=1_000_000
+    ),
     "calibration": (GROUP,) * (fits.CALIBRATION_GROUPS * fits.MAX_FIT_CLASSES),
     "description": fits.RowsDescription(
         rows=1, incomplete=1, lines=(LINE,) * (1 + fits.MAX_ROWS_DESCRIPTION_BYTES // len(LINE.model_dump_json()))
