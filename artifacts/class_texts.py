@@ -1,0 +1,50 @@
+"""Write the text that stands for each class of a text classifier until the class has examples."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_specs import TextClassifierSpec
+from fedbus.data.class_names import as_given
+
+DESCRIPTIONS_KEY = "descriptions"
+"""Key of `ArtifactManifest.base` with descriptions by class name. Earlier clients refuse new fields elsewhere."""
+
+
+def class_texts(manifest: ArtifactManifest) -> tuple[str, ...]:
+    """Return a text for each class, in the order of the logits. Return none unless the model classifies texts."""
+    if not isinstance(manifest.model, TextClassifierSpec):
+        return ()
+    descriptions = manifest.base.get(DESCRIPTIONS_KEY)
+    return texts_for(manifest.model.classes, descriptions if isinstance(descriptions, dict) else {})
+
+
+def texts_for(classes: Sequence[str], descriptions: Mapping[str, object]) -> tuple[str, ...]:
+    """Return each name as words, followed by its description if it has one."""
+    texts = []
+    for name in as_given(classes):
+        words = as_words(name)
+        description = descriptions.get(name)
+        texts.append(f"{words}: {description}" if description else words)
+    return tuple(texts)
+
+
+def as_words(name: str) -> str:
+    """Return `card arrival` for `card_arrival` and `cardArrival`. Encoders know words better than identifiers."""
+    letters = [f" {letter}" if _starts_word(name, at) else letter for at, letter in enumerate(name)]
+    words = "".join(letters).replace("_", " ").split()
+    is_identifier = len(words) > 1 and " " not in name
+    if not is_identifier:
+        return name.replace("_", " ").strip() or name
+    # Abbreviations keep their capitals, unless the whole name is written in them.
+    return " ".join(word.lower() if word.istitle() or name.isupper() else word for word in words)
+
+
+def _starts_word(name: str, at: int) -> bool:
+    """Return whether a capital begins a further word, as in `lostCard` and `ATMFee`, but not in `iPhone` or `PDFs`."""
+    if at < 2 or not name[at].isupper():
+        return False
+    following = name[at + 1 : at + 3]
+    has_small_letters = len(following) == 2 and all(map(str.islower, following))
+    return name[at - 1].islower() or (name[at - 1].isalnum() and has_small_letters)
