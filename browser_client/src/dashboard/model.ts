@@ -33,6 +33,10 @@ const SINGLE_RUN_VIEWS: readonly Route['view'][] = ['run', 'round', 'user', 'aud
 /** Appended to the name of a run from a file if there is a gateway, which may have a run of the same name. */
 export const FILE_SUFFIX = '.file';
 
+/** Return the name under which a run is shown. Only addresses need the suffix of a file. */
+export const titleOf = (name: string): string =>
+  name.endsWith(FILE_SUFFIX) ? name.slice(0, -FILE_SUFFIX.length) : name;
+
 /** What a report can contain beside the events of its first run. */
 export interface ReportParts {
   /** The accuracy for each user at the end of the run. */
