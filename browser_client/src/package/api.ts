@@ -134,10 +134,28 @@ export interface KeptExample {
   readonly counted: boolean;
 }
 
+/** What has become of a visitor's answers. A field is null if there is nothing to say. */
+export interface VisitorStatus {
+  /**
+   * `arrived` means that the gateway has accepted all of them, and `lost` that some will never be sent. The others
+   * say what an answer is waiting for: this device, a place in the round, the next round, or the connection.
+   */
+  readonly answers: 'sending' | 'queued' | 'nextRound' | 'offline' | 'arrived' | 'lost' | null;
+  /** The number of kept answers that have arrived. */
+  readonly arrived: number;
+  /** The model that follows these answers. It is `waiting` for `missing` visitors. */
+  readonly model: 'waiting' | 'coming' | 'here' | null;
+  readonly missing: number;
+  /** Why further answers cannot count: the run is over, or its protection allows this browser no more. */
+  readonly end: 'over' | 'spent' | null;
+}
+
 /** What a page shows in a run with visitors. */
 export interface VisitorState {
   /** What has become of the examples, in words for the visitor. It may be empty. */
   readonly text: string;
+  /** The same for a page with its own words. */
+  readonly status?: VisitorStatus;
   /** The oldest first. */
   readonly examples: readonly KeptExample[];
   /** The number of visitors for whom the round is waiting. */
@@ -161,6 +179,38 @@ export interface Offer {
   readonly unprotected: readonly string[];
   /** What happens, as plain text. It may have line breaks. */
   readonly text: string;
+  /** In a run with visitors, the first paragraph of `text`. It has at most 50 words. */
+  readonly summary?: string;
+  /** In a run with visitors, what `text` is made from. */
+  readonly facts?: ConsentFacts;
+}
+
+/** What a visitor's consent depends on. */
+export interface ConsentFacts {
+  readonly examples: 'texts' | 'photos' | 'entries';
+  /** The gateway's host and port. */
+  readonly server: string;
+  readonly hasClassSums: boolean;
+  /** Null unless the run is protected. */
+  readonly masks: {
+    /** Who holds keys apart from the operator. */
+    readonly helpers: readonly string[];
+    /** The fewest visitors in a sum, and the most rounds of one browser. */
+    readonly visitors: number;
+    readonly rounds: number;
+    /** Null without noise. */
+    readonly epsilon: number | null;
+  } | null;
+}
+
+/** A text with placeholders such as `{count}`, or one for each plural form of the language. */
+export type Phrase = string | (Readonly<Partial<Record<Intl.LDMLPluralRule, string>>> & { readonly other: string });
+
+/** The words of `<fedbus-client>` by their keys, which the README lists. */
+export interface Words {
+  /** What visitors read for the names of classes, columns and categories. */
+  readonly names?: Readonly<Record<string, string>>;
+  readonly [key: string]: Phrase | Readonly<Record<string, string>> | undefined;
 }
 
 export interface ClientOptions {

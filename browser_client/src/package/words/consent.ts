@@ -1,0 +1,67 @@
+/** Selects the sentences of a visitor's consent that are true for a run. */
+import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, VISITOR_ROUNDS } from '../../schemas/generated/constants';
+import type { ConsentFacts } from '../api';
+import { CONSENT, CONSENT_TO_TRAIN, CONSENT_WITH_MASKS } from './english';
+import type { Values, Wording } from './wording';
+
+export const CONSENT_WORDS = { ...CONSENT, ...CONSENT_TO_TRAIN, ...CONSENT_WITH_MASKS };
+type Key = keyof typeof CONSENT_WORDS;
+
+export interface Consent {
+  /** What a visitor must know. The other fields are the details. */
+  readonly summary: string;
+  readonly sendsTo: string;
+  readonly sends: readonly string[];
+  readonly unprotected: readonly string[];
+  readonly keeps: string;
+}
+
+/** Return the consent. `owner` is the name by which visitors know who gets their answers. */
+export function consentOf(facts: ConsentFacts, owner: string, wording: Wording<Key>): Consent {
+  const values = { owner, ...valuesOf(facts, wording) };
+  const text = (key: Key): string => wording.text(key, values);
+  const sent: Key[] = [
+    facts.hasClassSums ? 'sendsSums' : 'sendsChange',
+    facts.masks ? 'sendsEncrypted' : 'sendsCounts',
+    'sendsName',
+    'sendsDevice',
+  ];
+  return {
+    summary: text(summaryOf(facts)),
+    sendsTo: text('sendsTo'),
+    sends: sent.map(text),
+    unprotected: risksOf(facts).map(text),
+    keeps: text('keeps'),
+  };
+}
+
+function summaryOf({ hasClassSums, masks }: ConsentFacts): Key {
+  // Masks hide nothing from an owner who holds all keys, so the summary does not mention them.
+  const isHiddenFromOwner = masks !== null && masks.helpers.length > 0;
+  if (hasClassSums) return isHiddenFromOwner ? 'consentMasked' : 'consentSums';
+  return isHiddenFromOwner && masks.epsilon !== null ? 'consentNoise' : 'consentPlain';
+}
+
+function risksOf({ hasClassSums, masks }: ConsentFacts): Key[] {
+  if (masks === null) return [hasClassSums ? 'riskSums' : 'riskChange', 'riskOthers'];
+  if (masks.helpers.length === 0) return ['riskKeys', 'riskTiming', 'roundLimit'];
+  return ['riskHelpers', riskOfTotals(masks.epsilon), 'riskTiming', 'roundLimit'];
+}
+
+function riskOfTotals(epsilon: number | null): Key {
+  if (epsilon === null) return 'riskAlone';
+  return epsilon <= LARGEST_USEFUL_EPSILON ? 'noise' : 'weakNoise';
+}
+
+function valuesOf({ examples, server, masks }: ConsentFacts, wording: Wording<Key>): Values {
+  const common = { examples: wording.text(examples), server, uses: VISITOR_ROUNDS };
+  if (masks === null) return common;
+  return {
+    ...common,
+    visitors: masks.visitors,
+    rounds: masks.rounds,
+    helpers: new Intl.ListFormat(wording.language).format(masks.helpers),
+    epsilon: masks.epsilon ?? Infinity,
+    delta: DEFAULT_DELTA,
+  };
+}

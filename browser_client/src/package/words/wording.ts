@@ -1,0 +1,53 @@
+/** Turns a key into a sentence, in the words of the page's owner or else in English. */
+import type { Phrase, Words } from '../api';
+
+/** What fills the placeholders of a phrase, such as `{count}`. */
+export type Values = Readonly<Record<string, string | number>>;
+
+export const PLACEHOLDER = /\{(\w+)\}/g;
+const BYTES_PER_MEGABYTE = 1e6;
+
+export class Wording<Key extends string> {
+  /** `language` is that of the `own` words. It selects their plural forms, and the format of numbers. */
+  constructor(
+    private readonly english: Readonly<Record<Key, Phrase>>,
+    readonly own: Words = {},
+    readonly language = 'en',
+  ) {}
+
+  /** Return the wording of another view for the same owner. */
+  of<Other extends string>(english: Readonly<Record<Other, Phrase>>): Wording<Other> {
+    return new Wording(english, this.own, this.language);
+  }
+
+  /** Return a phrase with its placeholders filled. The value `count` selects among plural forms. */
+  readonly text = (key: Key, values: Values = {}): string =>
+    this.#form(key, Number(values.count)).replace(PLACEHOLDER, (placeholder, name: string) => {
+      const value = values[name] ?? placeholder;
+      return typeof value === 'number' ? this.number(value) : value;
+    });
+
+  /** Return what visitors read for a class, a column, a category or a quantity. */
+  name(name: string | number): string {
+    if (typeof name === 'number') return this.number(name);
+    const { names = {} } = this.own;
+    return Object.hasOwn(names, name) ? names[name]! : name;
+  }
+
+  number(value: number, format: Intl.NumberFormatOptions = { maximumSignificantDigits: 10 }): string {
+    return value.toLocaleString(this.language, format);
+  }
+
+  /** Return a size in whole megabytes, with the language's name for them. */
+  size(bytes: number): string {
+    return this.number(Math.round(bytes / BYTES_PER_MEGABYTE), { style: 'unit', unit: 'megabyte' });
+  }
+
+  #form(key: Key, count: number): string {
+    const own = this.own[key] as Phrase | undefined;
+    const phrase = own ?? this.english[key];
+    if (typeof phrase === 'string') return phrase;
+    const rules = new Intl.PluralRules(own ? this.language : 'en');
+    return phrase[rules.select(count)] ?? phrase.other;
+  }
+}
