@@ -37,6 +37,7 @@ from fedbus.agents.core.schemas.fits import CONCORDANCE, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, WITHHELD, SiteState
+from fedbus.agents.core.schemas.receipts import Receipt
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
@@ -215,7 +216,7 @@ MODULES = {
     ),
     "gateway": Module(
         "The gateway's runs and sites, the fields of its form for a new run, and what it accepts from clients.",
-        reads=[RunLine, Field, ClientInfo, SiteState, SharedModel],
+        reads=[RunLine, Field, ClientInfo, SiteState, SharedModel, Receipt],
     ),
     "audit": Module("What an attack has found in a user's update.", reads=[Audit]),
     "photos": Module("The photos of a run's page.", reads=[Photos]),

@@ -59,7 +59,7 @@ class Visitor:
         url = f"ws{self.url.removeprefix('http').rstrip('/')}/ws"
         async with connect(url, proxy=None, local_addr=(self.address, 0), open_timeout=60) as self.socket:
             about = {"token": self.token, "client": self.name, "engine": "scripted", "resume": resume}
-            await self.send(m.Hello(protocol=1, visitor=True, protection=True, **about))
+            await self.send(m.Hello(protocol=1, visitor=True, protection=True, class_sums=True, **about))
             welcome = await self.receive(m.Welcome)
             async with background(self._ping(welcome.heartbeat_s)):
                 yield welcome

@@ -134,8 +134,12 @@ async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection
                 answer.message,
                 hint="check --gateway, --token and the client's name, and that both have the same version",
             )
+        # Gateways of earlier versions do not know these fields, and have no runs that need them.
+        if answer.code == "bad_message" and hello.class_sums:
+            return await send_hello(
+                socket, hello.model_copy(update={"class_sums": False}), url, needs_protection=needs_protection
+            )
         if answer.code == "bad_message" and (hello.protection or hello.methods) and not needs_protection:
-            # Gateways of earlier versions do not know these fields, and have no runs that need them.
             newest = "protection" if hello.protection else "methods"
             return await send_hello(socket, hello.model_copy(update={newest: False}), url)
         if answer.code == "bad_message":

@@ -213,6 +213,7 @@ class Client:
             objects=True,
             methods=True,
             protection=True,
+            class_sums=True,
         )
         welcome = await send_hello(socket, hello, self._url, needs_protection=self._needs_protection)
         self._has_joined = True

@@ -93,6 +93,11 @@ class ClientSession:
         """True if the client can do the tasks of protected runs."""
         return self.hello is not None and self.hello.protection
 
+    @property
+    def can_sum_classes(self) -> bool:
+        """True if the client can do the tasks of runs with class sums."""
+        return self.hello is not None and self.hello.class_sums
+
     def is_barred_from(self, run: str) -> bool:
         """Return whether the client has refused the run, or has a token for another one."""
         return run in self.refused_runs or (self.grant is not None and not self.grant.opens(run))

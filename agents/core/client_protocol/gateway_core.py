@@ -172,6 +172,8 @@ class GatewayCore:
                 self.updates.complete(connection, message, now)
             case Ping():
                 self.effects.send(connection, Pong())
+            case Ready() if self.runs.needs_class_sums(connection):
+                self.presence.refuse_without_class_sums(connection, now)
             case Ready(tasks=tasks):
                 self.pool.request(connection.client, now, tasks)
             case ProgressMessage():

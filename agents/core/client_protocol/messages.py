@@ -107,8 +107,9 @@ class Hello(Frozen):
     )
     protection: bool = optional(False, "the client can mask updates; other clients get no task of a protected run")
     visitor: bool = optional(
-        False, "the client trains only its own examples: it gets one place in a round of visitors, and no other task"
+        False, "the client trains only its own examples: it gets places in rounds of visitors, and no other task"
     )
+    class_sums: bool = optional(False, "the client can send class sums; other clients get no task of such a run")
 
 
 class Ready(Frozen):

@@ -1,6 +1,6 @@
 """Decide which visitor may take a place of a round.
 
-A visitor chooses its own name, so one person can be many. The places of one network address are therefore limited too.
+A visitor chooses its own name, so one person can be many. So the visitors of one network address are limited too.
 Events have no addresses, so each gateway counts them alone, and forgets them when it restarts.
 """
 
@@ -36,19 +36,24 @@ class PlaceRules:
     def fill(self, lease: Lease) -> None:
         """Count an accepted update at once. The gateway reads its event later."""
         if (round_ := self._runs.visitor_round(*lease.key[:2])) is not None:
-            round_.clients.add(lease.record.client)
-            round_.networks[network_of(lease.address)] += 1
+            visitor = lease.record.client
+            round_.clients.setdefault(visitor, set()).add(lease.record.task.user)
+            round_.networks.setdefault(network_of(lease.address), set()).add(visitor)
 
     def allows(self, visitor: ClientSession, run: str, number: int | None = None) -> bool:
         """Return whether a visitor may take a place of a round, by default of the run's newest one."""
         round_ = self._runs.visitor_round(run, number)
-        if round_ is None or round_.plan is None or round_.over or visitor.client in round_.clients:
+        if round_ is None or round_.plan is None or round_.over:
             return False
-        held, network = self._leases.within((run, round_.plan.round)), network_of(visitor.address)
+        held = self._leases.within((run, round_.plan.round))
         if any(lease.record.client == visitor.client for lease in held):
             return False
-        taken = round_.networks[network] + sum(network_of(lease.address) == network for lease in held)
-        return taken < round_.per_address or visitor.address in _OWN_MACHINE
+        if filled := round_.clients.get(visitor.client):
+            return len(filled) < round_.per_visitor
+        network = network_of(visitor.address)
+        working = {lease.record.client for lease in held if network_of(lease.address) == network}
+        neighbours = working.union(round_.networks.get(network, ()))
+        return len(neighbours) < round_.per_address or visitor.address in _OWN_MACHINE
 
     def has_any_for(self, visitor: ClientSession) -> bool:
         """Return whether a visitor may take a place in some run now."""

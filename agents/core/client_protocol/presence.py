@@ -39,6 +39,10 @@ HELLO_S = 5.0
 """Seconds that a handshake may take. Until it ends, a connection without a valid token occupies a slot."""
 MAX_OUTDATED = 1_000
 """Maximum number of clients of earlier versions whose names are remembered, to show the operator their number."""
+_NO_CLASS_SUMS = (
+    "this client is too old for a run with --strategy class-sums: reload the page, or install the gateway's version of "
+    "fedbus-client or fedbus"
+)
 _BROWSER_ENGINE = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")
 _NATIVE_ENGINES = frozenset({"onnxruntime-training native", "synthetic native"})
 _ANY_NATIVE = _NATIVE_ENGINES | {"onnxruntime native", "onnxruntime native, converted"}
@@ -104,6 +108,10 @@ class Presence:
             if connection.hello is not None and (reason := _why_unable(connection.hello)) is not None:
                 self.refuse(connection, self._outdated(name, reason), now)
                 self._pool.take_back(name)
+
+    def refuse_without_class_sums(self, connection: ClientSession, now: float) -> None:
+        """Disconnect a client that would wait for ever, and tell its owner why."""
+        self.refuse(connection, self._outdated(connection.client, _NO_CLASS_SUMS), now)
 
     def _outdated(self, client: str, reason: str) -> ProtocolError:
         """Remember and log that a client is too old, and return the error for it."""

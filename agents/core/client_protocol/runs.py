@@ -8,7 +8,7 @@ in the background (``recall``). Until that is complete, only the objects that op
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -21,6 +21,7 @@ from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
+from fedbus.agents.core.rounds.answer_round import most_updates_of_visitor
 from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
 from fedbus.agents.core.rounds.settings import uses_methods
 from fedbus.agents.core.rounds.state import is_attempt_of_stream
@@ -99,6 +100,8 @@ class RunLine:
     """Whether only invited sites train the run. Other clients ignore it."""
     has_visitors: bool = False
     """Whether only visitors train the run, each on own examples."""
+    has_class_sums: bool = False
+    """Whether clients send class sums, in which each example counts once."""
 
 
 _LINE = TypeAdapter(RunLine)
@@ -110,7 +113,9 @@ def _listed(
     started_at: datetime,
     opened: _OpenRun | None,
     classes: tuple[tuple[str, ...], int],
+    *,
     has_visitors: bool,
+    has_class_sums: bool,
 ) -> dict[str, Any]:
     best: dict[str, Any] = best_json(run.best)
     criterion, score = run.best.criterion if run.best else Criterion(), run.score
@@ -139,6 +144,7 @@ def _listed(
         is_fit=run.has.fit,
         is_at_sites=not (run.has.labels or has_visitors),
         has_visitors=has_visitors,
+        has_class_sums=has_class_sums,
     )
     return dict(_LINE.dump_python(line, mode="json", exclude_defaults=True))
 
@@ -150,8 +156,9 @@ class _Round:
     Attributes:
         over: why no more updates are accepted, or an empty text if they are.
         submitted: users whose update was submitted.
-        clients: the clients that submitted them.
-        networks, per_address: the places that each network has filled at this gateway, and their limit.
+        clients: the clients that submitted them, each with its users.
+        per_visitor: the most places that one visitor may fill.
+        networks, per_address: the visitors of each network who have filled a place at this gateway, and their limit.
         refused: users whose task was abandoned.
         rejections: names of the attempts whose rejection was published, by user. Each lease of a task is an attempt.
     """
@@ -159,8 +166,9 @@ class _Round:
     plan: RoundPlanned | None = None
     over: str = ""
     submitted: set[str] = field(default_factory=set)
-    clients: set[str] = field(default_factory=set)
-    networks: Counter[str] = field(default_factory=Counter)
+    clients: dict[str, set[str]] = field(default_factory=dict)
+    per_visitor: int = 0
+    networks: dict[str, set[str]] = field(default_factory=dict)
     per_address: int = 0
     refused: set[str] = field(default_factory=set)
     rejections: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
@@ -222,6 +230,7 @@ class Runs:
         self.models: dict[str, ModelInUse] = {}
         self._deleted: set[str] = set()
         self._with_visitors: set[str] = set()
+        self._with_class_sums: set[str] = set()
         self._classes: dict[str, tuple[tuple[str, ...], int]] = {}
         """The first class names of each run, and its number of classes."""
         self._secret: set[str] = set()
@@ -284,6 +293,8 @@ class Runs:
     def _keep_facts(self, started: RunStarted, dataset: RunDataset | None) -> None:
         if started.config.visitors:
             self._with_visitors.add(started.run)
+        if started.config.has_class_sums:
+            self._with_class_sums.add(started.run)
         if started.owner:
             self._owners[started.run] = started.owner
         self.site_data.fold(started)
@@ -311,7 +322,8 @@ class Runs:
                 run.started_at,
                 self._open.get(name),
                 self._classes.get(name, ((), 0)),
-                name in self._with_visitors,
+                has_visitors=name in self._with_visitors,
+                has_class_sums=name in self._with_class_sums,
             )
             for name, run in sorted(self._summaries.items(), key=lambda item: item[1].sequence)
             if run.started_at is not None and name not in self._deleted and only in (None, name)
@@ -328,6 +340,20 @@ class Runs:
 
     def admits(self, client: ClientSession, run: str) -> bool:
         """Return whether a client can get tasks of a run."""
+        return self._is_meant_for(client, run) and not self._lacks_class_sums(client, run)
+
+    def needs_class_sums(self, client: ClientSession) -> bool:
+        """Return whether a client cannot send class sums, although all open runs that it could join have them."""
+        if client.can_sum_classes:
+            return False
+        meant = [run for run in self._open if self._is_meant_for(client, run)]
+        return bool(meant) and all(self._lacks_class_sums(client, run) for run in meant)
+
+    def _lacks_class_sums(self, client: ClientSession, run: str) -> bool:
+        # Nobody else can do a site's task. The site declines it, and so tells the operator why.
+        return run in self._with_class_sums and not client.can_sum_classes and client.site is None
+
+    def _is_meant_for(self, client: ClientSession, run: str) -> bool:
         is_able = self.protection_of(run).admits(can_mask=client.can_mask)
         if client.is_visitor != (run in self._with_visitors):
             return False
@@ -402,7 +428,7 @@ class Runs:
                 return _end_round(run, data)
             case UpdateSubmitted():
                 run.rounds[data.round].submitted.add(data.user)
-                run.rounds[data.round].clients.add(data.client)
+                run.rounds[data.round].clients.setdefault(data.client, set()).add(data.user)
                 return data.run, data.round, data.user
             # The aggregator can also reject an update that is already in the stream. The gateway ignores that.
             case UpdateRejected() if not is_attempt_of_stream(data.attempt):
@@ -415,6 +441,7 @@ class Runs:
                 run.rounds[data.round].plan = run.rounds[data.round].plan or data
                 if spec := run.config.visitors:
                     run.rounds[data.round].per_address = spec.per_address or max(1, (data.quorum - 1) // 2)
+                    run.rounds[data.round].per_visitor = most_updates_of_visitor(run.config)
                 run.planned = max(run.planned, data.round)
                 run.needed.update(reference.ref.sha256 for reference in references(data))
                 return _end_stale(run, data)

@@ -25,11 +25,14 @@ class VisitorRound(RoundState):
         """Apply one event: see ``RoundState.fold``. The weights are final once the round is closed."""
         verdict = super().fold(stored)
         if stored.event.data is self.closed and self.counted:
-            limit = WEIGHT_FACTOR * statistics.median_low(each.weight for each in self.counted.values())
-            self.counted |= {
-                user: replace(it, capped_weight=limit) for user, it in self.counted.items() if it.weight > limit
-            }
+            self._cap_weights()
         return verdict
+
+    def _cap_weights(self) -> None:
+        limit = WEIGHT_FACTOR * statistics.median_low(each.weight for each in self.counted.values())
+        for user, pending in self.counted.items():
+            if pending.weight > limit:
+                self.counted[user] = replace(pending, capped_weight=limit)
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
         code, reason = super()._find_rejection(update)

@@ -29,6 +29,7 @@ export const RunLine = record({
   is_at_sites: withDefault(flag, false),
   is_fit: withDefault(flag, false),
   has_visitors: withDefault(flag, false),
+  has_class_sums: withDefault(flag, false),
 });
 export type RunLine = Checked<typeof RunLine>;
 
@@ -80,3 +81,7 @@ export const SharedModel = record({
   places: optional(Places),
 });
 export type SharedModel = Checked<typeof SharedModel>;
+
+/** The response to `GET /runs/{run}/receipts/{round}`: the updates that a round of visitors has counted. */
+export const Receipt = record({ is_final: flag, counted: named(text()) });
+export type Receipt = Checked<typeof Receipt>;

@@ -179,6 +179,7 @@ export interface Hello {
   readonly methods?: boolean;
   readonly protection?: boolean;
   readonly visitor?: boolean;
+  readonly class_sums?: boolean;
 }
 
 /** The client requests tasks. */

@@ -1,0 +1,125 @@
+"""The round of visitors who send class sums. Each answer is sent at once, and counts once.
+
+A visitor's update has all of its answers that no earlier round has counted, and *replaces* its earlier update of the
+round. So a browser that is unsure whether an update has arrived simply sends it again. And the round still has one
+update for each visitor, on which the limit of examples, the quorum and the helpers' smallest sum rely.
+
+A place takes only one update. So the dispatcher adds a *further place* for each one that a returning visitor has used.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, attempt_of
+from fedbus.agents.core.rounds.visitor_round import VisitorRound
+from fedbus.agents.core.schemas.events import RejectionCode, RoundPlanned, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
+
+UPDATES_PER_EXAMPLE = 2
+"""Updates of a visitor in a round, for each example that it may send. The second is for a new label or a repetition."""
+
+
+def most_updates_of_visitor(config: RunConfig) -> int:
+    """Return how many places of one round a visitor may fill."""
+    return UPDATES_PER_EXAMPLE * config.images_per_user if config.has_class_sums else 1
+
+
+class FurtherPlaces:
+    """The places that the dispatcher adds to a run's newest round. Only visitors with class sums need any."""
+
+    def __init__(self, config: RunConfig) -> None:
+        self._are_needed = config.visitors is not None and config.has_class_sums
+        self._planned_places = config.users
+        self._round = 0
+        self._filled: set[str] = set()
+        self._visitors: set[str] = set()
+
+    def fold(self, data: Payload) -> None:
+        """Apply one event of the run. Applying it twice changes nothing."""
+        if isinstance(data, RoundPlanned) and data.round > self._round:
+            self._round = data.round
+            self._filled.clear()
+            self._visitors.clear()
+        elif self._are_needed and isinstance(data, UpdateSubmitted) and data.round == self._round:
+            self._filled.add(data.user)
+            self._visitors.add(data.client)
+
+    def of_round(self, number: int) -> tuple[str, ...]:
+        """Return the further places so far, named like the users of the run's dataset."""
+        count = len(self._filled) - len(self._visitors) if number == self._round else 0
+        first = self._planned_places + 1
+        return tuple(f"place-{first + at}" for at in range(count))
+
+
+@dataclass
+class AnswerRound(VisitorRound):
+    """A round in which the newest valid update of each visitor counts.
+
+    Attributes:
+        replaced: the updates that a newer one of their visitor has replaced, by place. If that one is rejected or too
+            late, the one before it counts again.
+    """
+
+    replaced: dict[str, PendingUpdate] = field(default_factory=dict)
+    _place_of: dict[str, str] = field(default_factory=dict)
+    """The place that stands for each visitor in ``counted`` or ``excluded``."""
+
+    def _cap_weights(self) -> None:
+        """Cap nothing, because every answer has the same weight."""
+
+    def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
+        return RoundState._find_rejection(self, update)
+
+    def _fold_update(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
+        if update.user in self.replaced:
+            return self.replaced[update.user]
+        code, _ = self._find_rejection(update)
+        if code is None and stored.sequence not in self.refused:
+            self._move(update.client, update.user)
+        return super()._fold_update(stored, update)
+
+    def _fold_rejection(self, rejected: UpdateRejected) -> None:
+        quorum_at = self.quorum_at
+        super()._fold_rejection(rejected)
+        if not self.open:
+            return
+        old = self.replaced.get(rejected.user)
+        if old is not None and rejected.attempt == attempt_of(old.sequence):
+            self._refuse_replaced(old, rejected.code, rejected.reason)
+        if self._fall_back(rejected.client):
+            self.quorum_at = quorum_at
+
+    def _mark_late(self, through: int) -> None:
+        super()._mark_late(through)
+        for old in list(self.replaced.values()):
+            if old.sequence > through:
+                self._refuse_replaced(old, "stale", "the round had ended")
+        for visitor in self._place_of:
+            self._fall_back(visitor)
+
+    def _move(self, visitor: str, place: str) -> None:
+        """Let another place stand for a visitor."""
+        before = self._place_of.get(visitor, "")
+        self.excluded.discard(before)
+        if before in self.counted:
+            self.replaced[before] = self.counted.pop(before)
+        self._place_of[visitor] = place
+
+    def _refuse_replaced(self, old: PendingUpdate, code: RejectionCode, reason: str) -> None:
+        del self.replaced[old.update.user]
+        self.refused[old.sequence] = Rejection(old.sequence, old.update, code, reason)
+
+    def _fall_back(self, visitor: str) -> bool:
+        """Count a visitor's newest replaced update if no other one counts. Return whether that has happened."""
+        if self._place_of.get(visitor) in self.counted:
+            return False
+        earlier = [old for old in self.replaced.values() if old.update.client == visitor]
+        if not earlier:
+            return False
+        place = max(earlier, key=lambda old: old.sequence).update.user
+        self._move(visitor, place)
+        self.counted[place] = self.replaced.pop(place)
+        return True

@@ -1,0 +1,14 @@
+"""What a page reads to learn whether its answers have counted."""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from fedbus.bus.schemas.values import Frozen, Name, Sha256
+
+
+class Receipt(Frozen):
+    """The response to ``GET /runs/{run}/receipts/{round}``: the updates that a round of visitors has counted."""
+
+    is_final: bool = Field(description="whether the round has its model or was dropped; until then nothing is listed")
+    counted: dict[Name, Sha256] = Field(description="the digest of each update in the round's model, by its place")
