@@ -29,6 +29,7 @@ from fedbus.agents.core.learning.task_types import TRAITS, TaskTraits
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
+from fedbus.agents.core.rounds.clearly_worse import STANDARD_ERRORS
 from fedbus.agents.core.rounds.fit_settings import OF_AVERAGING
 from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
@@ -196,6 +197,7 @@ MODULES = {
         constants={
             "POOLED_EXAMPLES": ("Examples of visitors that fill a pool of rounds.", POOLED_EXAMPLES),
             "MOST_POOLS": ("The number of pools from which they grow instead.", MOST_POOLS),
+            "STANDARD_ERRORS": ("Width of the interval below which a model is clearly worse.", STANDARD_ERRORS),
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
             "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
             "USEFUL_AUC": ("From this mean AUC on, probabilities tell classes apart.", USEFUL_AUC),
@@ -307,7 +309,6 @@ UNUSED = {
     "RoundClosed": "accepted rejected",
     "RoundExtended": "deadline progress",
     "RoundPlanned": "deadline deadline_s largest_value",
-    "RoundStarted": "base_model",
     "RunFinished": "rounds final_model",
     "RunLine": "best_accuracy best_is_independent",
     "RunStarted": "config_digest classes batch_norms findings",

@@ -34,9 +34,11 @@ class _Index:
 
     Attributes:
         states: by user, the digest of the state that the user's latest task begins with.
+        has_secret_state: whether the server state contains the class sums of single users.
     """
 
     through: int = 0
+    has_secret_state: bool = False
     digests: set[str] = field(default_factory=set)
     states: dict[str, str] = field(default_factory=dict)
     reading: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -87,12 +89,14 @@ class ObjectsByRun:
         async with contextlib.aclosing(stored_events(self._bus, events_of(run), after=index.through)) as events:
             async for stored in events:
                 data = stored.event.data
-                index.digests.update(ref.sha256 for ref in await self._shared_by(data) if ref)
+                if isinstance(data, RunStarted):
+                    index.has_secret_state = data.config.has_class_sums
+                index.digests.update(ref.sha256 for ref in await self._shared_by(data, index) if ref)
                 if isinstance(data, TaskAssigned) and data.state is not None:
                     index.states[data.user] = data.state.sha256
                 index.through = stored.sequence
 
-    async def _shared_by(self, data: Payload) -> list[Ref | None]:
+    async def _shared_by(self, data: Payload, index: _Index) -> list[Ref | None]:
         match data:
             case RunStarted():
                 # The dataset is secret if it refers to held-out examples.
@@ -100,7 +104,7 @@ class ObjectsByRun:
             case ImagesLabelled():
                 return [data.shard]
             case RoundPlanned():
-                return [data.base_model, data.spec, data.server_state]
+                return [data.base_model, data.spec, None if index.has_secret_state else data.server_state]
             case TaskAssigned():
                 return [data.shard, data.spec]
             case ModelPublished():

@@ -6,7 +6,8 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
-from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, RunFinished, RunStarted
+from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS
+from fedbus.agents.core.schemas.events import RunFinished, RunStarted
 from fedbus.agents.core.schemas.visitors import SharedModel
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.bus.interface import stored_events
@@ -38,8 +39,8 @@ class ModelPath:
         start = await bus.find(events_of_type(RunStarted.TYPE, run)) if NAME_PATTERN.fullmatch(run) else None
         if start is None or not isinstance(start.event.data, RunStarted):
             return None
-        model, types = ModelInUse(start.event.data), (RoundPlanned, ModelPublished, RunFinished)
-        async for stored in stored_events(bus, [events_of_type(each.TYPE, run) for each in types]):
+        model = ModelInUse(start.event.data)
+        async for stored in stored_events(bus, [events_of_type(each.TYPE, run) for each in CHOICE_EVENTS]):
             model.fold(stored.event.data)
             if isinstance(stored.event.data, RunFinished):
                 self._finished[run] = model.described(is_open=False)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from fedbus.agents.core.rounds.model_choice import ModelChoice
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,
@@ -35,6 +36,13 @@ class _KeptRounds:
         self.models: dict[int, set[str]] = {}
         self._unevaluated: set[int] = set()
         self._best: ScoredRound | None = None
+        self.choice = ModelChoice(started)
+
+    @property
+    def in_use(self) -> set[str]:
+        """The model that pages get, however old it is, and the class sums that going back to it needs."""
+        sums = self.choice.models[self.choice.round].sums
+        return {ref.sha256 for ref in (self.choice.weights, sums) if ref}
 
     def fold(self, data: RoundPayload, digests: list[str]) -> None:
         self.rounds.setdefault(data.round, set()).update(digests)
@@ -53,6 +61,7 @@ class _KeptRounds:
         first = newest - KEPT_ROUNDS
         dropped = [self.rounds.pop(number) for number in list(self.rounds) if number < first]
         needed = {*self._unevaluated, max(self.models, default=0), self._best.round if self._best else 0}
+        needed.add(self.choice.round)
         before = 0
         for number in [number for number in self.models if number < first]:
             # Keep the first model from each multiple of a step on. That leaves four for each doubling of the age.
@@ -75,7 +84,10 @@ class Retention:
         """Apply an event with the digests that it names. Return False if it keeps them forever."""
         if isinstance(data, RunStarted) and data.config.is_endless:
             self._runs[data.run] = _KeptRounds(data)
-        if (run := self._runs.get(data.run)) is None or not isinstance(data, RoundPayload) or not data.round:
+        if (run := self._runs.get(data.run)) is None:
+            return False
+        run.choice.fold(data)
+        if not isinstance(data, RoundPayload) or not data.round:
             return False
         run.fold(data, digests)
         if isinstance(data, RoundPlanned):
@@ -85,7 +97,7 @@ class Retention:
     def kept(self) -> set[str]:
         """Return the digests that the taken events still need."""
         groups = (group for run in self._runs.values() for group in (*run.rounds.values(), *run.models.values()))
-        return set[str]().union(*groups)
+        return set[str]().union(*groups, *(run.in_use for run in self._runs.values()))
 
 
 def expired_in(events: Iterable[Payload]) -> set[str]:

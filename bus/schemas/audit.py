@@ -13,7 +13,7 @@ from fedbus.bus.schemas.values import Frozen, Name, ShortText, SiteName
 MAX_PERSON = 64
 Person = Annotated[str, StringConstraints(max_length=MAX_PERSON)]
 """Who did something: the name in a token, or a user of the operating system. Empty if unknown."""
-Action = Literal["invited", "revoked", "started", "cancelled", "withdrew", "deleted", "read", "refused"]
+Action = Literal["invited", "revoked", "started", "cancelled", "withdrew", "deleted", "undid", "read", "refused"]
 GATEWAY_ACTIONS: tuple[Action, ...] = ("read", "refused")
 """What a gateway records. Others can cause any number of these entries, so only the newest are kept."""
 KEPT_ENTRIES = 10_000

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from fedbus.agents.core.rounds.helper_answers import HelperAnswers
+from fedbus.agents.core.rounds.removal_round import RoundWithRemovals, allows_removals, interrupted_round
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, sequence_in
 from fedbus.agents.core.rounds.visitor_round import VisitorRound
 from fedbus.agents.core.schemas.events import (
@@ -38,7 +39,8 @@ def round_state(started: RunStarted, number: int) -> RoundState:
     equal_weights = config.has_equal_weights
     if config.visitors is not None:
         period_s = config.visitors.period_s or 0.0
-        return VisitorRound(
+        round_type = RoundWithRemovals if allows_removals(config) else VisitorRound
+        return round_type(
             started.run, number, config.quorum, equal_weights=equal_weights, answers=answers, period_s=period_s
         )
     if (spec := config.asynchronous) is None:
@@ -208,6 +210,7 @@ class RoundRouter:
 
     def __init__(self, config: RunConfig) -> None:
         self._is_asynchronous = config.asynchronous is not None
+        self._allows_removals = allows_removals(config)
         self._last = config.rounds
         self._bases: dict[int, str] = {}
         """SHA-256 of each planned round's base model."""
@@ -237,6 +240,8 @@ class RoundRouter:
         data = stored.event.data
         if not isinstance(data, RoundPayload) or data.round == 0:
             return ()
+        if self._allows_removals and (interrupted := interrupted_round(data)):
+            return interrupted, data.round
         if not self._is_asynchronous:
             return (data.round,)
         match data:

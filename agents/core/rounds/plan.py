@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Literal
@@ -23,6 +23,7 @@ from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.learning.local_method import corrects_steps
 from fedbus.agents.core.rounds.open_runs import finished_run_sentence
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
+from fedbus.agents.core.rounds.removal_round import allows_removals
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.rounds.stopping import StopRule
@@ -36,6 +37,7 @@ from fedbus.agents.core.rounds.user_selection import (
     without_dropped,
 )
 from fedbus.agents.core.rounds.user_states import UserStates
+from fedbus.agents.core.schemas.class_sums import Removal
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     FROM_IMAGES,
@@ -99,7 +101,8 @@ class PlanRound:
         server_state: the vectors that the strategy keeps between rounds, such as momentum, if any.
         largest_value: the largest allowed magnitude of a value in an update.
         carried: the number of open tasks of earlier rounds whose updates can count, in asynchronous runs.
-        sums: the number of integers in an update, in fits.
+        sums: the number of integers in an update, in fits and with class sums.
+        without: the answers that the round takes out of the class sums.
     """
 
     started: RoundStarted
@@ -113,6 +116,7 @@ class PlanRound:
     carried: int = 0
     terms: RoundTerms = field(default_factory=RoundTerms)
     sums: int = 0
+    without: Removal | None = None
 
     def planned(self, spec: Ref, now: datetime) -> RoundPlanned:
         """Return the event that opens the round. Its deadline is counted from ``now``."""
@@ -131,6 +135,7 @@ class PlanRound:
             largest_value=self.largest_value,
             protection=self.terms.planned,
             sums=self.sums,
+            without=self.without,
         )
 
     def failed(self, reason: str) -> RoundFailed:
@@ -388,9 +393,7 @@ class RunState:
         if config.fit and (base != newest or len(picked) < len(self.users)):
             reason = "a round of a fit cannot have another base model or a fraction of the users"
             return RoundFailed(run=self.run, round=number, reason=reason)
-        # Momentum fits only the model that it was published with. Class sums do not depend on the base model.
-        keeps_state = base == newest or config.has_class_sums
-        return PlanRound(
+        plan = PlanRound(
             started=started,
             base_model=base,
             users=users,
@@ -398,11 +401,28 @@ class RunState:
             quorum=max(budget.min_users, self._quorum(started, tasks)),
             learning_rate=learning_rate_of(config, round_since_origin(self.started, number)),
             deadline_s=started.deadline_s or config.quorum.deadline_s,
-            server_state=self._server_state(number) if keeps_state else None,
+            server_state=self._server_state(number) if base == newest else self._state_for(base, number),
             largest_value=self._largest_value(users) if self._busy is None else self._largest_value_of_all,
             terms=terms,
             sums=self._fit.sums if self._fit else 0,
         )
+        if started.without and allows_removals(config):
+            return replace(plan, users=(), quorum=1, terms=RoundTerms(), without=started.without)
+        return plan
+
+    def _state_for(self, model: Ref, number: int) -> Ref | None:
+        """Return the server state of a round that starts from another model than the newest.
+
+        Momentum begins anew. Class sums go back with the model, because the next one is solved from them alone.
+        """
+        if not self.started.config.has_class_sums:
+            return None
+        for earlier in range(number - 1, 0, -1):
+            published = self.rounds[earlier].published
+            if published and published.model.sha256 == model.sha256:
+                return published.server_state
+        is_base = model.sha256 == self.started.base_model.sha256
+        return self._server_state(1 if is_base else number)
 
     def _largest_value(self, users: tuple[str, ...]) -> float:
         return value_bound(len(users), max(self._weight(user) for user in users))

@@ -146,7 +146,7 @@ class RunStarted(Payload):
         "variances of each, which are only averaged; runs of earlier versions list none, and treat them as weights",
     )
     findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
-    fit: FitProgress | None = optional(None, "only in fits, whose models are JSON objects: what round 1 needs")
+    fit: FitProgress | None = optional(None, "only in fits and with class sums: what round 1 needs")
     head: HeadCounts | None = optional(None, "only with class sums: what the base model rests on")
     server_state: Ref | None = optional(None, "only with class sums: those of the class names and trusted examples")
     by: Person = optional("", "only in live runs at sites: who started the run; empty if unknown")
@@ -241,6 +241,9 @@ class RoundStarted(RoundPayload):
         default=None, description="fraction of the selected users whose updates close the round"
     )
     deadline_s: float | None = Field(default=None, gt=0, le=86_400, description="seconds until the round's deadline")
+    without: Removal | None = optional(
+        None, "only with class sums of visitors: answers to take out; the round before ends, and this one has no places"
+    )
 
 
 class RoundPlanned(RoundPayload):
@@ -259,7 +262,7 @@ class RoundPlanned(RoundPayload):
         ge=0,
         le=MAX_SIMULATED_USERS,
         description="number of selected users, each with one task; 0 only if an asynchronous run has no free "
-        "user with a privacy budget",
+        "user with a privacy budget, or if the round takes answers out",
     )
     carried: int = optional(
         0,
@@ -280,7 +283,9 @@ class RoundPlanned(RoundPayload):
         None, "largest magnitude that a value of an update may have; with it, the sum of all updates cannot overflow"
     )
     protection: RoundProtection | None = optional(None, "only in protected runs")
-    sums: int = optional(0, "only in fits: number of 64-bit integers in an update", ge=0, le=MAX_SUMS)
+    sums: int = optional(
+        0, "only in fits and with class sums: number of 64-bit integers in an update", ge=0, le=MAX_SUMS
+    )
     without: Removal | None = optional(None, "only with class sums: earlier answers that the round takes out")
 
     @property
@@ -430,9 +435,10 @@ class RoundClosed(RoundPayload):
 
     TYPE = "round.closed"
     PUBLISHERS = (AGGREGATOR,)
-    reason: Literal["quorum", "all", "deadline", "period"] = Field(
+    reason: Literal["quorum", "all", "deadline", "period", "operator"] = Field(
         description="quorum: enough updates, and the time for stragglers is over; all: no task is "
-        "left; deadline: the deadline passed with a quorum; period: the period of an asynchronous run is over"
+        "left; deadline: the deadline passed with a quorum; period: the period of an asynchronous run is over; "
+        "operator: the next round takes answers out"
     )
     accepted: int = Field(ge=0, le=MAX_SIMULATED_USERS, description="users whose update counts")
     missing: int = Field(ge=0, le=MAX_SIMULATED_USERS, description="users without an update")
@@ -490,7 +496,8 @@ class RoundFailed(RoundPayload):
     code: FailureCode | None = optional(
         None,
         "set if the strategy failed, an object that the model is made from is missing or corrupt, or the masks of a "
-        "protected round cannot be removed; went_back: the operator has chosen an earlier model for visitors; "
+        "protected round cannot be removed; went_back: the operator has chosen an earlier model for visitors, "
+        "or takes answers out before the round can close; "
         "fit_failed: the sums of a fit determine no model; "
         "a round that was closed can fail only with a code",
     )

@@ -78,3 +78,10 @@ class SharedModel(Frozen):
     round: int = Field(ge=0, description="round that made them; 0 for the base model; falls if the operator goes back")
     is_open: bool = Field(description="false once the run has ended")
     places: Places | None = Field(default=None, description="only for an open run with visitors")
+    answers: int | None = Field(
+        default=None,
+        ge=0,
+        description="only with visitors: their examples in this model; without class sums, an example counts in each "
+        "round that trains it, and a masked update counts as one",
+    )
+    trusted: int = Field(default=0, ge=0, description="only with class sums: the operator's examples in this model")

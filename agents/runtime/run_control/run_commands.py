@@ -12,7 +12,6 @@ from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelPublished,
     RoundFailed,
-    RoundPlanned,
     RoundStarted,
     RunFinished,
     RunStarted,
@@ -21,10 +20,8 @@ from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.accountability import local_user
 from fedbus.agents.runtime.run_control.run_lookup import (
-    RoundChoice,
     end_of,
     events_so_far,
-    find_models,
     find_run,
     first_event,
     is_deleted,
@@ -36,8 +33,6 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 
-GO_BACK_ATTEMPTS = 5
-"""Attempts to request the next round before the dispatcher does."""
 REFUSAL_S = 3.0
 """Seconds to wait for a labeller to refuse a new run."""
 
@@ -138,30 +133,6 @@ async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
             hint=f"to go back to an earlier model: fedbus round start {request.run} --from ROUND",
         )
     return (await bus.publish(request)).created
-
-
-async def go_back(bus: EventBus, run: str, choice: RoundChoice) -> tuple[int, int]:
-    """Start the next round of a run with visitors from an earlier model. Return that model's round and the new one.
-
-    Raises:
-        ModelUnknownError: the run has no such model.
-        RoundRefusedError: the run has no visitors or no further round, or its next round is already requested.
-    """
-    started = await find_run(bus, run)
-    if started.config.visitors is None:
-        raise RoundRefusedError(
-            f"{run} has no visitors", hint=f"start another run: fedbus run start --from {run} --round N"
-        )
-    models = await find_models(bus, started)
-    model = models.models[earlier := models.pick(choice)]
-    # A stored model counts as new, so that no garbage collection deletes it before the round is planned.
-    await bus.objects.put(await bus.objects.get(model), media_type=model.media_type)
-    for _ in range(GO_BACK_ATTEMPTS):
-        number = 1 + len(await events_so_far(bus, run, RoundPlanned))
-        with contextlib.suppress(ConflictingEventError):
-            await begin_round(bus, RoundStarted(run=run, round=number, base_model=model))
-            return earlier, number
-    raise RoundRefusedError(f"round {number} of {run} is already requested", hint="try again once it is planned")
 
 
 async def cancel_run(bus: EventBus, run: str, reason: str = "", *, by: str = "") -> RunFinished:

@@ -8,12 +8,11 @@ from difflib import get_close_matches
 from itertools import groupby
 from typing import Literal
 
+from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS, ModelChoice
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import (
-    EvaluationFailed,
     ModelEvaluated,
     ModelPublished,
-    RoundPlanned,
     RunDeleted,
     RunFinished,
     RunStarted,
@@ -21,7 +20,6 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import criterion_text
-from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
@@ -193,10 +191,10 @@ class RunModels:
 async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     """Return the models that a run has so far. Its base model is round 0."""
     models, scores = {0: started.base_model}, dict[int, ScoredRound]()
-    events = await events_so_far(bus, started.run, RoundPlanned, ModelPublished, ModelEvaluated, EvaluationFailed)
-    visitors = VisitorsView(started)
+    events = await events_so_far(bus, started.run, *CHOICE_EVENTS)
+    choice = ModelChoice(started)
     for item in events:
-        visitors.fold(item.event.data)
+        choice.fold(item.event.data)
         if isinstance(data := item.event.data, ModelPublished):
             models.setdefault(data.round, data.model)
         elif isinstance(data, ModelEvaluated):
@@ -205,7 +203,7 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
                     scores[scored.round] = scored
     gone = expired_in([started, *(item.event.data for item in events)])
     kept = {number: model for number, model in models.items() if model.sha256 not in gone}
-    shared = visitors.shared_round if started.config.visitors else None
+    shared = choice.round if started.config.visitors else None
     return RunModels(started.run, kept, scores, models.keys() - kept.keys(), shared)
 
 

@@ -14,11 +14,12 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.location import SITE_FILE
 from fedbus.agents.runtime.run_control.from_run import Successor
-from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, go_back, new_run_name
+from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_sites
 from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
 from fedbus.agents.runtime.run_control.start_notices import start_notices
+from fedbus.agents.runtime.run_control.undo import go_back, take_out
 from fedbus.agents.tools.cli.bus_commands import asynchronous, reached, researchers_address, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import option_of, with_settings
@@ -176,6 +177,13 @@ async def round_start(
             help="With visitors: drop the open round, and go back to the model of this one: its number, 0 or best.",
         ),
     ] = None,
+    without: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="ROUND|VISITOR",
+            help="With class sums of visitors: take out the answers of this round or visitor. Repeat it for several.",
+        ),
+    ] = None,
 ) -> None:
     """Start the first round of a run. Later rounds start automatically.
 
@@ -184,8 +192,16 @@ async def round_start(
     """
     request = RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction)
     async with reached("cli", writes=True) as bus:
+        has_settings = request != RoundStarted(run=run, round=1)
+        if without:
+            if has_settings or from_round is not None:
+                raise typer.BadParameter("--without takes no other option")
+            rounds = [int(part) for part in without if part.isdecimal()]
+            visitors = [part for part in without if not part.isdecimal()]
+            console.print(await take_out(bus, run, rounds=rounds, visitors=visitors), soft_wrap=True)
+            return
         if from_round is not None:
-            if request != RoundStarted(run=run, round=1):
+            if has_settings:
                 raise typer.BadParameter("--from takes no other option")
             earlier, number = await go_back(bus, run, round_choice(from_round))
             console.print(f"{run} goes back to the model of round {earlier}, and continues with round {number}")

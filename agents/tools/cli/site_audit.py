@@ -24,6 +24,7 @@ _SENTENCES: dict[Action, str] = {
     "cancelled": "{by} cancelled the run {run}",
     "withdrew": "{by} withdrew the site {sites}",
     "deleted": "{by} deleted the run {run}",
+    "undid": "{by} {detail} in the run {run}",
     "read": "{reader} read the {detail} of {sites}{in_run}",
     "refused": "the gateway refused {detail} with the token {token} of {sites}",
 }

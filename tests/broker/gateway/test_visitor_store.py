@@ -21,8 +21,8 @@ from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime import retention
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_commands import go_back
 from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, find_models
+from fedbus.agents.runtime.run_control.undo import go_back
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay.outcome import recorded_start
 from fedbus.agents.tools.analysis.summary_recording import record_run

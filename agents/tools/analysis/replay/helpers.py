@@ -98,7 +98,9 @@ class _HelpersReplay:
         return []
 
     def _answer(self, data: SealsChecked | MasksSummed, state: RoundState) -> list[ComparedValues]:
-        assert state.answers is not None
+        if state.answers is None:
+            # Helpers of earlier versions also check a round that only takes answers out.
+            return []
         is_sum = isinstance(data, MasksSummed)
         what = f"the {'sum' if is_sum else 'check'} of the helper {data.helper} in round {data.round}"
         if data.helper not in self._terms.helpers:
@@ -126,7 +128,8 @@ class _HelpersReplay:
         return findings
 
     def _privacy(self, data: ModelPublished, state: RoundState) -> list[ComparedValues]:
-        assert state.answers is not None
+        if state.answers is None:
+            return [(f"the updates of round {data.round}, which takes answers out", data.updates, 0)]
         terms, where = self._terms, f"of round {data.round}"
         missing = ", ".join(name for name in terms.helpers if name not in state.answers.sums)
         findings: list[ComparedValues] = [(f"helpers without a sum for the model {where}", missing or None, None)]

@@ -163,7 +163,8 @@ class DispatcherReplay:
         if isinstance(data, RoundFailed) and data.code == "went_back":
             # Check only the request, because the round's model can arrive while the dispatcher decides.
             following = self.state.rounds.get(data.round + 1)
-            if not (following and following.started and following.started.base_model):
+            request = following.started if following else None
+            if not (request and (request.base_model or request.without)):
                 expected = "it failed with went_back, but nobody has asked for an earlier model"
             outcome.expect(stored, "dispatcher", f"the failure of round {data.round}", expected)
         elif self._is_own(data):

@@ -258,9 +258,11 @@ export type RoundPlanned = Checked<typeof RoundPlanned>;
 export const RoundStarted = record({
   run: text(),
   round: integer(0),
+  base_model: optional(Ref),
   fraction: optional(real),
   quorum: optional(real),
   deadline_s: optional(real),
+  without: optional(Removal),
 });
 export type RoundStarted = Checked<typeof RoundStarted>;
 

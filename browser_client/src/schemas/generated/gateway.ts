@@ -79,6 +79,8 @@ export const SharedModel = record({
   round: integer(0),
   is_open: flag,
   places: optional(Places),
+  answers: optional(integer(0)),
+  trusted: withDefault(integer(0), 0),
 });
 export type SharedModel = Checked<typeof SharedModel>;
 

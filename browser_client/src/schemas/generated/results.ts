@@ -8,6 +8,8 @@ import { RowsDescription } from './events';
 export const POOLED_EXAMPLES = 50;
 /** The number of pools from which they grow instead. */
 export const MOST_POOLS = 40;
+/** Width of the interval below which a model is clearly worse. */
+export const STANDARD_ERRORS = 1.645;
 /** Ranges of accuracy in a histogram. */
 export const BINS = 10;
 /** A model beats a guess with more than this multiple of its mean recall. */

@@ -1,0 +1,182 @@
+"""Decide which model of a run its pages get.
+
+That is the newest model, unless the run has visitors and held-out examples. Then a new model is held back until it is
+evaluated, and for good if it is clearly worse than the best one that pages have had. Comparing it with the last one
+would allow many small losses. Training continues from the newest model, so that a run can recover.
+
+The operator overrules the scores by going back to any model, or by taking answers out of the one that pages have. The
+comparison then begins anew.
+
+The events alone decide, so gateways, views, exports and the garbage collector agree, also after a restart.
+``browser_client/src/runs/model_choice.ts`` does the same for the dashboard.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from typing import Literal, NamedTuple
+
+from fedbus.agents.core.rounds.clearly_worse import deciding_criterion, lowest_merit
+from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
+from fedbus.agents.core.schemas.events import (
+    EvaluationFailed,
+    ModelEvaluated,
+    ModelPublished,
+    RoundFailed,
+    RoundPlanned,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+)
+from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
+
+CHOICE_EVENTS = (RoundStarted, RoundPlanned, RoundFailed, ModelPublished, ModelEvaluated, EvaluationFailed, RunFinished)
+"""The event types that ``ModelChoice.fold`` needs."""
+
+
+class RoundModel(NamedTuple):
+    """The model of one round.
+
+    Attributes:
+        parent: the round whose model it continues.
+        answers: the users' examples that it rests on. Without class sums, one counts in each round that trains it.
+        head, sums: only with class sums, its counts and its server state.
+    """
+
+    weights: Ref
+    parent: int
+    answers: int
+    head: HeadCounts | None
+    sums: Ref | None
+
+
+class ModelChoice:
+    """The models of one run. The base model counts as round 0.
+
+    Attributes:
+        round, weights: the model that pages get.
+        newest: the round from whose model training continues.
+        planned: the latest round with a plan.
+        held_back: why pages have not got a round's model.
+        went_back: for each round that starts from a model of the operator's choice, the round of that model.
+        taken_out: what each round without places takes out.
+    """
+
+    def __init__(self, started: RunStarted) -> None:
+        answers = started.head.answers if started.head else 0
+        self.models = {0: RoundModel(started.base_model, 0, answers, started.head, started.server_state)}
+        self.round = self.newest = self.planned = 0
+        self.weights = started.base_model
+        self.held_back: dict[int, Literal["unevaluated", "failed", "worse"]] = {}
+        self.went_back: dict[int, int] = {}
+        self.taken_out: dict[int, Removal] = {}
+        self._waits_for_scores = started.config.visitors is not None and started.config.has_held_out
+        self._made_in = {started.base_model.sha256: 0}
+        self._requested: set[int] = set()
+        """The rounds for which the operator has named a model."""
+        self._ended: float = 0
+        """No round up to this one can get a model any more."""
+        self._decided: float = 0
+        """A late score of a round up to this one does not change the choice."""
+        self._merits: dict[int, float] = {}
+        self._best = 0
+        """The round of the best model that pages have had since the operator's last choice."""
+
+    def fold(self, data: Payload) -> None:
+        """Apply the run's next event."""
+        match data:
+            case RoundStarted() if data.base_model:
+                self._requested.add(data.round)
+            case RoundPlanned() if data.round > max(self.planned, self._ended):
+                self._fold_plan(data)
+            case RoundFailed():
+                self._ended = max(self._ended, data.round)
+            case ModelPublished() if data.round > self._ended:
+                self._fold_model(data)
+            case ModelEvaluated():
+                self._fold_score(data)
+            case EvaluationFailed() if self.held_back.get(data.round) == "unevaluated":
+                self.held_back[data.round] = "failed"
+            case RunFinished():
+                self._ended = self._decided = math.inf
+
+    def round_of(self, weights: Ref) -> int:
+        """Return the latest round that has made this model, or 0 for a model from elsewhere."""
+        return self._made_in.get(weights.sha256, 0)
+
+    def removable(self) -> dict[int, frozenset[str]]:
+        """Return the rounds that can be taken out of the newest model, each with the visitors that are out already."""
+        head = self.models[self.newest].head
+        if head is None:
+            return {}
+        gone_rounds, gone_visitors = set[int](), frozenset[str]()
+        rounds = {}
+        for number in self._ancestry(head.first_removable):
+            if removal := self.taken_out.get(number):
+                gone_rounds.update(removal.rounds)
+                gone_visitors = gone_visitors.union(removal.visitors)
+            elif number not in gone_rounds:
+                rounds[number] = gone_visitors
+        return rounds
+
+    def _ancestry(self, first: int) -> Iterator[int]:
+        """Yield the rounds that have led to the newest model, back to round ``first``."""
+        number = self.newest
+        while number >= max(1, first):
+            yield number
+            number = self.models[number].parent
+
+    def _fold_plan(self, plan: RoundPlanned) -> None:
+        self.planned = plan.round
+        if plan.without:
+            self.taken_out[plan.round] = plan.without
+        origin = self.round_of(plan.base_model)
+        if plan.round in self._requested or origin != self.newest:
+            self.newest = self._best = self.went_back[plan.round] = origin
+            self._decided = plan.round - 1
+            self._share(origin)
+            # Another program can start a round from a model that this run has not made.
+            self.weights = plan.base_model
+
+    def _fold_model(self, published: ModelPublished) -> None:
+        number, head = published.round, published.head
+        answers = head.answers if head else self.models[self.newest].answers + published.examples
+        sums = published.server_state if head else None
+        self.models[number] = RoundModel(published.model, self.newest, answers, head, sums)
+        self.newest = self._ended = self._made_in[published.model.sha256] = number
+        if self._waits_for_scores:
+            self.held_back[number] = "unevaluated"
+            self._follow_removals()
+        else:
+            self._share(number)
+
+    def _fold_score(self, evaluated: ModelEvaluated) -> None:
+        number, criterion = evaluated.round, deciding_criterion(evaluated)
+        self._merits[0] = criterion.merit(evaluated.base)
+        self._merits[number] = merit = criterion.merit(evaluated.updated)
+        if self.held_back.pop(number, None) is None:
+            return
+        # The operator can choose a model without a score. The base model always has one.
+        best = self._merits.get(self._best, self._merits[0])
+        if merit < lowest_merit(best, criterion, evaluated.images):
+            self.held_back[number] = "worse"
+        elif number > self._decided:
+            if merit > best:
+                self._best = number
+            self._share(number)
+            self._follow_removals()
+
+    def _follow_removals(self) -> None:
+        """Share the models that differ from the shared one only by what the operator has taken out."""
+        for number in self.taken_out:
+            model = self.models.get(number)
+            if model and model.parent == self.round and number > self._decided:
+                self._best = number
+                self._share(number)
+
+    def _share(self, number: int) -> None:
+        self.round, self.weights = number, self.models[number].weights
+        self._decided = max(self._decided, number)
+        self.held_back.pop(number, None)

@@ -1,0 +1,63 @@
+"""End the rounds of visitors early when the operator takes answers out of the class sums.
+
+The operator requests the next round with ``without``. The open round then closes with the updates that it has. The
+requested round has no places, so it closes at once, and its model lacks those answers.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from fedbus.agents.core.rounds.state import PendingUpdate, Rejection
+from fedbus.agents.core.rounds.visitor_round import VisitorRound
+from fedbus.agents.core.schemas.events import RoundFailed, RoundPayload, RoundStarted
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
+
+
+def allows_removals(config: RunConfig) -> bool:
+    """Return whether a run can take answers out. Other runs ignore ``RoundStarted.without``."""
+    return config.has_class_sums and config.visitors is not None
+
+
+def interrupted_round(data: Payload) -> int:
+    """Return the round that has to end because this event requests a removal, or else 0."""
+    return data.round - 1 if isinstance(data, RoundStarted) and data.without else 0
+
+
+@dataclass
+class RoundWithRemovals(VisitorRound):
+    """A round of visitors that a removal can interrupt, or that is a removal itself."""
+
+    is_interrupted: bool = False
+
+    def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
+        """Apply one event: see ``RoundState.fold``. ``RoundRouter`` also delivers the request for a removal."""
+        verdict = super().fold(stored)
+        if interrupted_round(stored.event.data) == self.round:
+            self.is_interrupted = True
+        if self.plan and self.plan.without:
+            # Without updates there are no masks, so no helper has to answer.
+            self.answers = None
+        return verdict
+
+    def _concerns(self, data: RoundPayload) -> bool:
+        return interrupted_round(data) == self.round or super()._concerns(data)
+
+    def decide(self, now: datetime) -> Payload | None:
+        """Return the event to publish at ``now``, or None."""
+        if self.open and self.plan and self.plan.without:
+            return self._close("all")
+        if self.open and self.is_interrupted:
+            return self._end_early()
+        return super().decide(now)
+
+    def _end_early(self) -> Payload:
+        fewest = self.answers.spec.min_users if self.answers else 1
+        if len(self.counted) >= fewest:
+            return self._close("operator")
+        lack = "too few visitors for a masked sum" if self.counted else "no visitor yet"
+        reason = f"the operator takes answers out, and the round has {lack}"
+        return RoundFailed(run=self.run, round=self.round, reason=reason, code="went_back")

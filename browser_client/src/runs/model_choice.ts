@@ -1,0 +1,131 @@
+/** Decides which model of a run its pages get. Mirrors agents/core/rounds/model_choice.py, which explains the rule. */
+import type { HeadCounts, Removal } from '../schemas/generated/events';
+import { decidingCriterion, lowestMerit } from './clearly_worse';
+import { merit } from './criterion';
+import type { DataOf, KnownEvent } from './entry';
+
+interface RoundModel {
+  /** The round whose model it continues. */
+  readonly parent: number;
+  readonly head: HeadCounts | null;
+}
+
+export class ModelChoice {
+  /** The round whose model pages get. */
+  round = 0;
+  /** The round from whose model training continues. */
+  newest = 0;
+  readonly models = new Map<number, RoundModel>();
+  readonly held_back = new Map<number, 'unevaluated' | 'failed' | 'worse'>();
+  readonly went_back = new Map<number, number>();
+  readonly taken_out = new Map<number, Removal>();
+  readonly #waitsForScores: boolean;
+  readonly #madeIn = new Map<string, number>();
+  readonly #requested = new Set<number>();
+  readonly #merits = new Map<number, number>();
+  #planned = 0;
+  #ended = 0;
+  #decided = 0;
+  #best = 0;
+
+  constructor({ base_model, config, head }: DataOf<'fedbus.run.started'>) {
+    this.models.set(0, { parent: 0, head });
+    this.#madeIn.set(base_model.sha256, 0);
+    this.#waitsForScores = config.visitors?.has_held_out ?? false;
+  }
+
+  /** Apply the run's next event. */
+  fold({ type, data }: KnownEvent): void {
+    if (type === 'fedbus.round.started' && data.base_model) {
+      this.#requested.add(data.round);
+    } else if (type === 'fedbus.round.planned' && data.round > Math.max(this.#planned, this.#ended)) {
+      this.#foldPlan(data);
+    } else if (type === 'fedbus.round.failed') {
+      this.#ended = Math.max(this.#ended, data.round);
+    } else if (type === 'fedbus.model.published' && data.round > this.#ended) {
+      this.#foldModel(data);
+    } else if (type === 'fedbus.model.evaluated') {
+      this.#foldScore(data);
+    } else if (type === 'fedbus.evaluation.failed' && this.held_back.get(data.round) === 'unevaluated') {
+      this.held_back.set(data.round, 'failed');
+    } else if (type === 'fedbus.run.finished') {
+      this.#ended = this.#decided = Infinity;
+    }
+  }
+
+  /** Return the rounds that can be taken out of the newest model, each with the visitors that are out already. */
+  removable(): Map<number, ReadonlySet<string>> {
+    const rounds = new Map<number, ReadonlySet<string>>();
+    const { head } = this.models.get(this.newest)!;
+    if (head === null) return rounds;
+    const first = Math.max(1, head.first_removable);
+    const goneRounds = new Set<number>();
+    let goneVisitors = new Set<string>();
+    for (let round = this.newest; round >= first; round = this.models.get(round)!.parent) {
+      const removal = this.taken_out.get(round);
+      if (removal) {
+        for (const gone of removal.rounds) goneRounds.add(gone);
+        goneVisitors = new Set([...goneVisitors, ...removal.visitors]);
+      } else if (!goneRounds.has(round)) {
+        rounds.set(round, goneVisitors);
+      }
+    }
+    return rounds;
+  }
+
+  #foldPlan({ round, base_model, without }: DataOf<'fedbus.round.planned'>): void {
+    this.#planned = round;
+    if (without) this.taken_out.set(round, without);
+    const origin = this.#madeIn.get(base_model.sha256) ?? 0;
+    if (this.#requested.has(round) || origin !== this.newest) {
+      this.went_back.set(round, origin);
+      this.newest = this.#best = origin;
+      this.#decided = round - 1;
+      this.#share(origin);
+    }
+  }
+
+  #foldModel({ round, model, head }: DataOf<'fedbus.model.published'>): void {
+    this.models.set(round, { parent: this.newest, head });
+    this.#madeIn.set(model.sha256, round);
+    this.newest = this.#ended = round;
+    if (this.#waitsForScores) {
+      this.held_back.set(round, 'unevaluated');
+      this.#followRemovals();
+    } else {
+      this.#share(round);
+    }
+  }
+
+  #foldScore(evaluated: DataOf<'fedbus.model.evaluated'>): void {
+    const { round, base, updated, images } = evaluated;
+    const criterion = decidingCriterion(evaluated);
+    const ofBase = merit(base, criterion);
+    const ofRound = merit(updated, criterion);
+    this.#merits.set(0, ofBase).set(round, ofRound);
+    if (!this.held_back.delete(round)) return;
+    const best = this.#merits.get(this.#best) ?? ofBase;
+    if (ofRound < lowestMerit(best, criterion, images)) {
+      this.held_back.set(round, 'worse');
+    } else if (round > this.#decided) {
+      if (ofRound > best) this.#best = round;
+      this.#share(round);
+      this.#followRemovals();
+    }
+  }
+
+  #followRemovals(): void {
+    for (const round of this.taken_out.keys()) {
+      if (this.models.get(round)?.parent === this.round && round > this.#decided) {
+        this.#best = round;
+        this.#share(round);
+      }
+    }
+  }
+
+  #share(round: number): void {
+    this.round = round;
+    this.#decided = Math.max(this.#decided, round);
+    this.held_back.delete(round);
+  }
+}
