@@ -41,6 +41,9 @@ class _KeptRounds:
     @property
     def in_use(self) -> set[str]:
         """The model that pages get, however old it is, and the class sums that going back to it needs."""
+        if self.choice.round == 0:
+            # The run's start keeps these forever.
+            return set()
         sums = self.choice.models[self.choice.round].sums
         return {ref.sha256 for ref in (self.choice.weights, sums) if ref}
 

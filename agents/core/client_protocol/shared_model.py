@@ -14,15 +14,15 @@ class ModelInUse:
     def __init__(self, started: RunStarted) -> None:
         self._started = started
         self._choice = ModelChoice(started)
-        self._taken = 0
+        self._visitors: set[str] = set()
 
     def fold(self, data: Payload) -> None:
         """Apply the run's next event."""
         match data:
             case RoundPlanned() if data.round > self._choice.planned:
-                self._taken = 0
+                self._visitors.clear()
             case UpdateSubmitted() if data.round == self._choice.planned:
-                self._taken += 1
+                self._visitors.add(data.client)
         self._choice.fold(data)
 
     def described(self, *, is_open: bool) -> SharedModel:
@@ -30,7 +30,7 @@ class ModelInUse:
         config, choice = self._started.config, self._choice
         model = choice.models[choice.round]
         places = Places(
-            round=choice.planned, count=config.users, taken=self._taken, max_examples=config.images_per_user
+            round=choice.planned, count=config.users, taken=len(self._visitors), max_examples=config.images_per_user
         )
         return SharedModel(
             artifacts=self._started.artifacts,

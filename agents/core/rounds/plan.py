@@ -21,6 +21,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.learning.local_method import corrects_steps
+from fedbus.agents.core.rounds.answer_round import FurtherPlaces
 from fedbus.agents.core.rounds.open_runs import finished_run_sentence
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
 from fedbus.agents.core.rounds.removal_round import allows_removals
@@ -224,6 +225,7 @@ class RunState:
         self._real = dict.fromkeys(self.started.config.real_users, "")
         """The real users, each with its present problem. They need no labels, and get tasks even while away."""
         self._has_places = self.started.config.visitors is not None
+        self.further_places = FurtherPlaces(self.started.config)
         self._last_model: ModelPublished | None = None
         """The newest model before the current round."""
         self.states.are_controls = self.started.config.strategy == SCAFFOLD
@@ -263,6 +265,7 @@ class RunState:
             self._busy.fold(stored)
         self.states.fold(stored)
         data = stored.event.data
+        self.further_places.fold(data)
         if isinstance(data, ImagesLabelled):
             if data.user not in self.labelled:
                 self.labelled[data.user] = with_task_labels(self.started, data)
@@ -359,7 +362,9 @@ class RunState:
             # Pages would keep the unwanted model until enough visitors have come.
             reason = "the operator went back to an earlier model"
             return RoundFailed(run=self.run, round=number, reason=reason, code="went_back")
-        if progress.closed or progress.started is None or (planned and len(progress.assigned) >= planned.users):
+        further = self.further_places.of_round(number)
+        is_assigned = planned is not None and len(progress.assigned) >= planned.users + len(further)
+        if progress.closed or progress.started is None or is_assigned:
             return None
         if self._busy is not None and not self._is_labelled:
             self._is_labelled = all(user in self.labelled or user in self._real for user in self.users)
@@ -369,7 +374,7 @@ class RunState:
         if planned is None:
             return self._plan(number, progress.started, picked)
         epochs = straggler_epochs(self.started.config, picked, round_since_origin(self.started, number))
-        usable = (user for user in picked if self._usable(user))
+        usable = (*filter(self._usable, picked), *further)
         waiting = (user for user in usable if self.name_in_round(user, number) not in progress.assigned)
         tasks = tuple(self._task(user, planned, epochs.get(user)) for user in waiting)
         return AssignTasks(tasks) if tasks else None
@@ -496,7 +501,7 @@ class RunState:
         return sum(label is not None for label in self.labelled[user].labels)
 
     def _task(self, user: str, planned: RoundPlanned, epochs: int | None) -> TaskAssigned:
-        labelled = None if user in self._real else self.labelled[user]
+        labelled = None if self._has_places or user in self._real else self.labelled[user]
         return TaskAssigned(
             run=self.run,
             round=planned.round,

@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
+from fedbus.agents.core.rounds.answer_round import AnswerRound
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection
-from fedbus.agents.core.rounds.visitor_round import VisitorRound
 from fedbus.agents.core.schemas.events import RoundFailed, RoundPayload, RoundStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
@@ -28,7 +28,7 @@ def interrupted_round(data: Payload) -> int:
 
 
 @dataclass
-class RoundWithRemovals(VisitorRound):
+class RoundWithRemovals(AnswerRound):
     """A round of visitors that a removal can interrupt, or that is a removal itself."""
 
     is_interrupted: bool = False

@@ -177,6 +177,9 @@ class DispatcherReplay:
             self.state.fold(stored)
         if isinstance(data, RoundPlanned):
             self._assign()
+        elif isinstance(data, UpdateSubmitted) and self.state.further_places.of_round(data.round):
+            # The round can end before the task of the further place is published.
+            self._assign()
         return expected
 
     def _is_own(self, data: Payload) -> bool:

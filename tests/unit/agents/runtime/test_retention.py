@@ -22,7 +22,7 @@ def kept_models(start, rounds, *, has_model=lambda number: True, accuracy=lambda
         events.append(planned(1, 1, round=number).model_copy(update={"base_model": base}))
         if number <= rounds and has_model(number):
             models[number] = model = ref_of(b"%d" % number)
-            blank = dict.fromkeys(ModelPublished.model_fields) | {"run": RUN, "round": number}
+            blank = dict.fromkeys(ModelPublished.model_fields) | {"run": RUN, "round": number, "examples": 1}
             events.append(ModelPublished.model_construct(**blank | {"model": model, "parent": base}))
             base = model
         if (value := accuracy(number)) is not None:
@@ -55,6 +55,11 @@ def test_dropped_rounds_cost_neither_the_series_nor_the_model_in_use():
 
 def test_the_best_model_stays_and_so_does_one_that_waits_for_the_evaluator():
     kept = kept_models(started(has_held_out=True), 300, accuracy=lambda number: {7: 0.9, 9: None}.get(number, 0.5))
+    assert kept[:3] == [7, 9, 64]
+
+
+def test_the_model_that_pages_get_stays_while_all_later_ones_are_held_back():
+    kept = kept_models(started(has_held_out=True), 300, accuracy=lambda number: {7: 0.9, 9: 0.8}.get(number, 0.2))
     assert kept[:3] == [7, 9, 64]
 
 
