@@ -298,7 +298,7 @@ def routes() -> Iterator[tuple[str, str]]:
 
     driver = MagicMock(
         settings=GatewaySettings(static_dir=Path()),
-        access=SimpleNamespace(guard=guard, table=SimpleNamespace(sites=lambda _: {})),
+        access=SimpleNamespace(origins=None, guard=guard, table=SimpleNamespace(sites=lambda _: {})),
     )
 
     async def start() -> None:

@@ -23,6 +23,8 @@ from fedbus.agents.core.client_protocol.access import (
     TokenBucket,
 )
 from fedbus.agents.core.schemas.events import MAX_PROCESS_ID
+from fedbus.agents.gateway.cross_origin import TOKEN_ORIGIN, OriginRule, how_to_admit
+from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import abort_connection
 from fedbus.agents.runtime.address import PROCESS_HEADER
@@ -46,7 +48,7 @@ LOOKUP_S = 2.0
 MAX_SITE_STREAMS = 24
 """Most downloads, event feeds and WebSockets of a site together. Each download buffers some megabytes."""
 _CHALLENGE = {"WWW-Authenticate": 'Bearer realm="fedbus"'}
-_STATUS = {"role": 403, "one_run": 403, "too_many_failures": 429, "too_many_feeds": 429}
+_STATUS = {"role": 403, "one_run": 403, "origin_refused": 403, "too_many_failures": 429, "too_many_feeds": 429}
 
 
 class Access:
@@ -66,6 +68,7 @@ class Access:
             operators_token=operators_token(password) if password else "",
             helpers_token=own_helpers_token(own) if own else "",
         )
+        self.origins = OriginRule(usable_origins(settings.origins), is_open=lambda: self.table.is_open)
         self._has_no_join_token = not join_token
         self._failures = Failures(settings.max_failures)
         self._lookups = TokenBucket(LOOKUPS_PER_S)
@@ -116,6 +119,11 @@ class Access:
                 log.info("refused %s: %s", escaped(address), error.message)
             raise
 
+    def check_origin(self, grant: Grant, origin: str | None, *, code: str = "origin_refused") -> None:
+        """Raise AccessRefusedError with ``code`` if a page has an ``unlisted_origin`` that its token does not name."""
+        if origin is not None and not self.origins.is_named_by(origin, grant.token_id):
+            raise AccessRefusedError(code, f"this token is not for {origin}; {how_to_admit(origin, grant.run)}")
+
     async def _look_up(self, token: str) -> None:
         """Ask the broker for a token that may have been created after the latest update."""
         now = time.monotonic()
@@ -129,6 +137,7 @@ class Access:
             return
         if record is not None:
             self.table.learn(record, datetime.now(UTC))
+            self.origins.learn(record)
 
     def guard(self, role: Required, app: ASGIApp, *, one_run: bool = False) -> ASGIApp:
         """Wrap ``app`` so that it only serves requests whose ``Authorization: Bearer`` token allows ``role``.
@@ -142,6 +151,8 @@ class Access:
     async def _follow(self, bus: Bus, known: asyncio.Event) -> None:
         async for records in bus.tokens.changes():
             self.table.update(records, datetime.now(UTC))
+            for record in records:
+                self.origins.learn(record)
             known.set()
 
     async def _expire(self) -> None:
@@ -168,6 +179,7 @@ class _Guarded:
 
         try:
             scope[GRANT] = await self._access.check(_bearer(scope), self._role, address_of(scope))
+            self._access.check_origin(scope[GRANT], scope.get(TOKEN_ORIGIN))
             self._check_run(scope[GRANT], scope["path_params"].get("run"))
         except AccessRefusedError as error:
             await refusal(error)(scope, receive, send_private)

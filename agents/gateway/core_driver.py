@@ -101,12 +101,14 @@ class _Connection:
     """The I/O side of a connection. ``ClientSession`` is the core's side.
 
     Attributes:
+        origin: the origin that the client's token must name, if any.
         resumed: set when the next frame of the connection may be processed. ``receive`` then checks whether the
             last frame is still being processed (``ClientSession.busy``).
         stack: closing it removes the callback for the end of the client's token.
     """
 
     outbox: Outbox
+    origin: str | None
     since: datetime = field(default_factory=lambda: datetime.now(UTC))
     resumed: asyncio.Event = field(default_factory=asyncio.Event)
     stack: ExitStack = field(default_factory=ExitStack)
@@ -230,10 +232,10 @@ class CoreDriver:
 
     # Connections
 
-    def connect(self, outbox: Outbox, address: str) -> ClientSession:
-        """Register a new WebSocket connection, whose messages go to ``outbox``."""
+    def connect(self, outbox: Outbox, address: str, origin: str | None = None) -> ClientSession:
+        """Register a new WebSocket connection, whose messages go to ``outbox``. Its token must name ``origin``."""
         connection = self.core.presence.connected(address)
-        self._connections[connection] = _Connection(outbox)
+        self._connections[connection] = _Connection(outbox, origin)
         return connection
 
     async def receive(self, connection: ClientSession, frame: str | bytes) -> float:
@@ -358,6 +360,8 @@ class CoreDriver:
 
         try:
             grant = await self.access.check(hello.token, "work", connection.address)
+            # Clients of all versions stop after the code `token`.
+            self.access.check_origin(grant, state.origin, code="token")
             if grant.site is not None:
                 hello = hello.model_copy(update={"client": grant.site})
             elif grant.run is not None or hello.visitor:

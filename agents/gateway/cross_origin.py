@@ -2,6 +2,9 @@
 
 Such a page can do what a client does: open the WebSocket, and read runs and objects with its token. It cannot read the
 paths of administrators and helpers. The files of the package ``fedbus-client`` are public.
+
+The operator lists origins for all tokens, or a token names its own. Preflight requests and the opening of a WebSocket
+have no token. So they succeed if any valid token names the origin, and ``Access`` checks the token when it arrives.
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Callable, Collection
+from datetime import UTC, datetime
 
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.middleware.cors import CORSMiddleware
@@ -17,6 +21,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fedbus.agents.gateway.origins import EVERY_ORIGIN
 from fedbus.bus.process.logs import escaped
+from fedbus.bus.schemas.tokens import TokenRecord
 
 log = logging.getLogger(__name__)
 METHODS = ("GET", "HEAD")
@@ -32,6 +37,8 @@ PREFLIGHT_S = 7_200
 """Seconds for which a browser may reuse the answer to a preflight request. Chromium allows no more."""
 SHOWN_ORIGIN = 100
 """Characters of a refused origin in the log: any client can send a long one."""
+TOKEN_ORIGIN = "fedbus.token_origin"
+"""Key in a request's ASGI scope of the origin that its token must name, if any."""
 
 
 class OriginRule:
@@ -46,14 +53,33 @@ class OriginRule:
     def __init__(self, listed: Collection[str], *, is_open: Callable[[], bool]) -> None:
         self._listed = listed
         self._is_open = is_open
+        self._tokens: dict[str, dict[str, TokenRecord]] = {}
+        """For each origin, the tokens that name it by their ID."""
         self._last_refused: str | None = None
 
-    def allows(self, headers: Headers) -> bool:
-        """Return whether a request comes from the gateway's own page, from an allowed origin, or from no page."""
+    def learn(self, record: TokenRecord) -> None:
+        """Take the newest record of a token."""
+        for origin in record.origins:
+            self._tokens.setdefault(origin, {})[record.id] = record
+
+    def unlisted_origin(self, headers: Headers) -> str | None:
+        """Return the origin of a request, unless it comes from the gateway's own page, a listed one, or no page."""
         origin, host = headers.get("origin"), headers.get("host")
-        if origin is None or origin in (f"http://{host}", f"https://{host}"):
+        is_own = origin in (f"http://{host}", f"https://{host}")
+        is_listed = origin in self._listed or (EVERY_ORIGIN in self._listed and not self._is_open())
+        return None if is_own or is_listed else origin
+
+    def is_named_by(self, origin: str, token_id: str) -> bool:
+        """Return whether the token with this ID names an origin."""
+        return token_id in self._tokens.get(origin, {})
+
+    def allows(self, headers: Headers) -> bool:
+        """Return whether a request may go on to the check of its token."""
+        origin = self.unlisted_origin(headers)
+        if origin is None:
             return True
-        if origin in self._listed or (EVERY_ORIGIN in self._listed and not self._is_open()):
+        now = datetime.now(UTC)
+        if any(not record.ended(now) for record in self._tokens.get(origin, {}).values()):
             return True
         # A refused page tries again and again.
         if origin != self._last_refused:
@@ -65,11 +91,13 @@ class OriginRule:
     def reason(self) -> str:
         """Why the gateway refuses an origin, and what its operator can do."""
         if EVERY_ORIGIN in self._listed:
-            return (
-                "FEDBUS_GATEWAY_ORIGINS=* has no effect while clients need no token; "
-                "run `fedbus token create --role train`, or list the origin"
-            )
-        return "its origin is not in FEDBUS_GATEWAY_ORIGINS"
+            return f"FEDBUS_GATEWAY_ORIGINS=* has no effect while clients need no token; {how_to_admit()}"
+        return f"neither a valid token nor FEDBUS_GATEWAY_ORIGINS names its origin; {how_to_admit()}"
+
+
+def how_to_admit(origin: str = "ADDRESS", run: str | None = None) -> str:
+    """Return the remedy for a refused origin. Pass only an origin that is safe to paste into a shell."""
+    return f"create a token for it: fedbus token create --role train --run {run or 'NAME'} --origin {origin}"
 
 
 def is_preflight(scope: Scope) -> bool:
@@ -114,7 +142,9 @@ class CrossOrigin:
             if not preflight:
                 return self._app
             return self._allowed if self._is_public(scope["path"]) else _refusal("this path is not for other origins")
-        if self._rule.allows(Headers(scope=scope)):
+        headers = Headers(scope=scope)
+        if self._rule.allows(headers):
+            scope[TOKEN_ORIGIN] = self._rule.unlisted_origin(headers)
             return self._allowed
         return _refusal(f"this page is refused: {self._rule.reason}") if preflight else self._not_stored
 

@@ -19,6 +19,8 @@ OPAQUE_ORIGIN = "null"
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _NO_PAGES = ("ws", "wss", "file")
 """Schemes that no ``Origin`` header has. Others can be those of browser extensions and apps."""
+MAX_ORIGIN = 267
+"""Characters of an origin with the longest host name that DNS allows."""
 _NAME = re.compile(r"[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
 
 
@@ -44,7 +46,7 @@ def as_origin(text: str) -> str:
     text = text.strip()
     if text in (EVERY_ORIGIN, OPAQUE_ORIGIN):
         return text
-    if EVERY_ORIGIN in text.split("://", 1)[-1].partition("/")[0]:
+    if _is_pattern(text):
         raise ValueError(f"{text!r} is a pattern; list each origin, or write * alone for all")
     with contextlib.suppress(ValueError):
         address = urlsplit(text if "://" in text else f"//{text}")
@@ -54,7 +56,36 @@ def as_origin(text: str) -> str:
         if scheme not in _NO_PAGES and address.username is None and host not in _DEFAULT_PORTS:
             port = "" if address.port in (None, _DEFAULT_PORTS.get(scheme)) else f":{address.port}"
             return f"{scheme}://{host}{port}"
-    raise ValueError(f"{text!r} is not the address of a web page; write it like https://shop.example")
+    raise _no_page(text)
+
+
+def page_origin(text: str) -> str:
+    """Return the origin that a token names for a page's address. Unlike ``as_origin``, refuse what is probably a typo.
+
+    Raises:
+        ValueError: the text is not the address of one site with http or https.
+    """
+    text = text.strip()
+    if text == OPAQUE_ORIGIN or text.startswith(("file:", "/", ".")):
+        raise ValueError("a local file has no origin; run `python -m http.server`, and write http://localhost:8000")
+    if _is_pattern(text):
+        raise ValueError(f"{text!r} is a pattern; name each site, like https://shop.example")
+    origin = as_origin(text)
+    address = urlsplit(origin)
+    host = address.hostname or ""
+    is_bare_word = "://" not in text and "." not in host and not is_loopback(host)
+    is_file_name = host.endswith((".html", ".htm"))
+    if address.scheme not in _DEFAULT_PORTS or is_bare_word or is_file_name or len(origin) > MAX_ORIGIN:
+        raise _no_page(text)
+    return origin
+
+
+def _is_pattern(text: str) -> bool:
+    return EVERY_ORIGIN in text.split("://", 1)[-1].partition("/")[0]
+
+
+def _no_page(text: str) -> ValueError:
+    return ValueError(f"{text!r} is not the address of a web page; write it like https://shop.example")
 
 
 def _ascii_host(host: str) -> str:

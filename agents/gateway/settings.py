@@ -41,8 +41,8 @@ class GatewaySettings(BaseSettings, Limits):
     )
     origins: TextList = Field(
         default=(),
-        description="[other sites](../deployment.md#pages-of-other-sites) whose pages may take part, separated by "
-        "commas, such as `https://shop.example`; `*`: all, but only while clients need a token",
+        description="[other sites](../deployment.md#pages-of-other-sites) whose pages may take part with any token, "
+        "separated by commas, such as `https://shop.example`; `*`: all, but only while clients need a token",
     )
     hosts: TextList = Field(
         default=(),

@@ -23,13 +23,12 @@ from fedbus.agents.gateway.access import GRANT, aborted_with_token
 from fedbus.agents.gateway.client_package import ClientPackage
 from fedbus.agents.gateway.client_paths import ClientPaths
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.cross_origin import PUBLIC_HEADERS, CrossOrigin, OriginRule
+from fedbus.agents.gateway.cross_origin import PUBLIC_HEADERS, CrossOrigin
 from fedbus.agents.gateway.erasures import follow_erasures
 from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.host_guard import HostGuard, own_names
 from fedbus.agents.gateway.objects import ObjectPaths
-from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.request_body import Handler
 from fedbus.agents.gateway.second_process import for_first_process
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -179,7 +178,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     def is_open() -> bool:
         return driver.access.table.is_open
 
-    origins = OriginRule(usable_origins(settings.origins), is_open=is_open)
+    origins = driver.access.origins
     package = ClientPaths(ClientPackage(settings.static_dir), origins)
     presence = SitePresence(driver)
     objects = ObjectPaths(driver, presence)

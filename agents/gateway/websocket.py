@@ -86,7 +86,7 @@ class ClientSocket:
         try:
             await socket.accept()
             outbox = Outbox()
-            connection = self._driver.connect(outbox, address)
+            connection = self._driver.connect(outbox, address, self._origins.unlisted_origin(socket.headers))
             connection.process = process_of(socket.scope)
             async with background(_write(socket, outbox, connection)):
                 if await self._handshake(socket, connection, evicted):

@@ -31,6 +31,8 @@ TokenRole = Literal[Role, "help", "site", "research"]
 runs at sites. These stand outside the order of roles."""
 ROLES_FOR_ONE_RUN: tuple[Role, ...] = ("watch", "train")
 TokenId = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{12}$")]
+MAX_ORIGINS = 20
+"""Most origins that one token names."""
 
 
 class TokenLimits(Frozen):
@@ -57,6 +59,7 @@ class TokenRecord(Frozen):
     site: SiteName | None = optional(None, "only with the role site: the name of the site that may use the token")
     researcher: Name | None = optional(None, "only with the role research: the person who owns the token's runs")
     run: Name | None = optional(None, "only with the roles watch and train: the only run that the token opens")
+    origins: tuple[str, ...] = optional((), "only for one run: origins whose pages may use the gateway with this token")
     sha256: Sha256 = Field(description="hash of the whole token; the token is random, so a slow hash is not needed")
     note: str = Field(default="", max_length=100)
     limits: TokenLimits = TokenLimits()
@@ -78,6 +81,8 @@ class TokenRecord(Frozen):
     def _watches_or_trains_in_one_run(self) -> Self:
         if self.run is not None and self.role not in ROLES_FOR_ONE_RUN:
             raise ValueError("a token for one run has the role watch or train")
+        if self.origins and self.run is None:
+            raise ValueError("a token that names origins is public, so it is for one run")
         return self
 
     @property
@@ -108,6 +113,7 @@ def new_token(
     site: str | None = None,
     researcher: str | None = None,
     run: str | None = None,
+    origins: tuple[str, ...] = (),
     note: str = "",
     limits: TokenLimits | None = None,
     expires: datetime | None = None,
@@ -127,6 +133,7 @@ def new_token(
         site=site,
         researcher=researcher,
         run=run,
+        origins=origins,
         sha256=digest_of(token),
         note=note,
         limits=limits or TokenLimits(),

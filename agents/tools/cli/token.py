@@ -6,11 +6,14 @@ import os
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, get_args
+from urllib.parse import urlsplit
 
 import typer
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import UNCLIPPED
+from fedbus.agents.gateway.embed_code import PAGE_CLIENTS, embed_code
+from fedbus.agents.gateway.origins import page_origin
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.agents.runtime.run_control.accountability import revoke_token, store_token
 from fedbus.agents.runtime.run_control.run_lookup import first_event
@@ -18,7 +21,7 @@ from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, connected, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.bus.schemas.subjects import valid_token
-from fedbus.bus.schemas.tokens import ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token
+from fedbus.bus.schemas.tokens import MAX_ORIGINS, ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -67,6 +70,21 @@ def parse_role(text: str) -> TokenRole:
     raise typer.BadParameter(f"{text!r} is not one of {', '.join(ROLES)}")
 
 
+def parse_origins(addresses: list[str]) -> tuple[str, ...]:
+    """Return the different origins of these pages.
+
+    Raises:
+        typer.BadParameter: a text is not the address of a page, or there are too many origins.
+    """
+    try:
+        origins = tuple(dict.fromkeys(map(page_origin, addresses)))
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--origin") from None
+    if len(origins) > MAX_ORIGINS:
+        raise typer.BadParameter(f"a token names at most {MAX_ORIGINS} origins; create another one for the rest")
+    return origins
+
+
 @app.command()
 @asynchronous
 async def create(
@@ -87,6 +105,15 @@ async def create(
             "--run",
             help="With the role watch or train: the only run that the token opens, as needed in a public page. "
             "The run may start later. Default: all runs.",
+        ),
+    ] = None,
+    origin: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--origin",
+            metavar="ADDRESS",
+            help="With --run: a site whose pages may use the token, such as https://shop.example or localhost:8000. "
+            "Repeat it for several sites.",
         ),
     ] = None,
     note: Annotated[
@@ -114,13 +141,23 @@ async def create(
         raise typer.BadParameter("--role help and --name go together: such a token belongs to one helper")
     if run is not None and role not in ROLES_FOR_ONE_RUN:
         raise typer.BadParameter(f"--run needs --role watch or --role train: the role {role} is not for one run")
+    if origin and run is None:
+        raise typer.BadParameter("--origin needs --run: everybody can read a token in a page")
+    origins = parse_origins(origin or [])
     run = None if run is None else valid_token(run)
     helper = valid_token(name) if role == "help" else None
     researcher = valid_token(name) if role == "research" else None
     until = end_after(expires)
     limits = TokenLimits(clients=clients, bytes_per_s=rate)
     token, record = new_token(
-        parse_role(role), helper=helper, researcher=researcher, run=run, note=note[:100], limits=limits, expires=until
+        parse_role(role),
+        helper=helper,
+        researcher=researcher,
+        run=run,
+        origins=origins,
+        note=note[:100],
+        limits=limits,
+        expires=until,
     )
     async with connected("token", writes=True) as bus:
         await store_token(bus, record)
@@ -180,15 +217,23 @@ def _how_to_use(token: str, record: TokenRecord, shared: str) -> list[str]:
     gateway = public_url()
     if record.role == "watch":
         return [f"link: {gateway}/#/runs/{record.run}?token={token}"]
+    if record.origins:
+        where = f"in a page of {' or '.join(record.origins)}"
+        owner = urlsplit(record.origins[0]).hostname or ""
+    else:
+        where = "in a web page, if you add --origin with its address or list it in FEDBUS_GATEWAY_ORIGINS"
+        owner = ""
     lines = [
         f"link: {gateway}/#/train?token={token}",
-        "in a web page whose origin is in FEDBUS_GATEWAY_ORIGINS (docs/any_page.md):",
-        f'  <script type="module" src="{gateway}/client-element.js"></script>',
-        f'  <fedbus-client gateway="{gateway}" token="{token}"></fedbus-client>',
+        f"{where} (docs/any_page.md):",
+        *(f"  {line}" for line in embed_code(gateway, token, owner=owner)),
+        "Set owner to the name that visitors know you by, and policy to the address of your privacy policy.",
         f"Everybody who has it can read the models and {shared} of {record.run}, and send updates (docs/security.md).",
     ]
     if record.limits.clients is None:
-        lines.append("Without --clients, its clients can take all connections of the gateway. Try --clients 200.")
+        lines.append(
+            f"Without --clients, its clients can take all connections of the gateway. Try --clients {PAGE_CLIENTS}."
+        )
     return lines
 
 
@@ -200,6 +245,8 @@ def _limits(record: TokenRecord) -> str:
         text += f", researcher {record.researcher}"
     if record.run is not None:
         text += f", only run {record.run}"
+    if record.origins:
+        text += f", for {' and '.join(record.origins)}"
     if limits.clients is not None:
         text += f", {limits.clients} clients at once"
     if limits.bytes_per_s is not None:

@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[3]
 GATEWAY = [*(ROOT / "agents" / "core" / "client_protocol").glob("*.py"), *(ROOT / "agents" / "gateway").rglob("*.py")]
 
 HTTP_ALONE = {
-    *("too_many_feeds", "one_run", "host", "may_not_steer", "order"),
+    *("too_many_feeds", "one_run", "origin_refused", "host", "may_not_steer", "order"),
     *("upload_refused", "uploads_unavailable", "data_unknown"),
 }
 """Codes that are never sent over the WebSocket."""

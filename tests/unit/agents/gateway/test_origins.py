@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.gateway.origins import as_origin, usable_origins
+from fedbus.agents.gateway.origins import as_origin, page_origin, usable_origins
 
 
 @pytest.mark.parametrize(
@@ -48,3 +48,12 @@ def test_an_address_becomes_the_origin_that_browsers_send(written: str, origin: 
 def test_other_entries_are_ignored_with_a_warning(written: str, caplog: pytest.LogCaptureFixture) -> None:
     assert usable_origins(["https://good.example", written]) == {"https://good.example"}
     assert f"FEDBUS_GATEWAY_ORIGINS: {written!r} is " in caplog.text
+
+
+@pytest.mark.parametrize(
+    "typo",
+    ["", "*", "*.a.example", "null", "file:///a.html", "index.html", "8000", "htps://a.example", "https//a.example"],
+)
+def test_a_token_names_no_pattern_file_or_typo(typo: str) -> None:
+    with pytest.raises(ValueError, match=r"https://shop\.example|http://localhost:8000"):
+        page_origin(typo)
