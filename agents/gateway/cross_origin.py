@@ -26,7 +26,9 @@ from fedbus.bus.schemas.tokens import TokenRecord
 log = logging.getLogger(__name__)
 METHODS = ("GET", "HEAD")
 """The methods that every path supports, and the only ones for other origins."""
-CLIENT_PATHS = re.compile(r"/objects/[^/]+|/me|/runs|/runs/[^/]+/(events|model|schema|standardisation)|/ws")
+CLIENT_PATHS = re.compile(
+    r"/objects/[^/]+|/me|/runs|/runs/[^/]+/(events|model|receipts/[0-9]+|schema|standardisation)|/ws"
+)
 """The paths that pages of allowed origins may read."""
 PUBLIC_HEADERS = {"Access-Control-Allow-Origin": "*", "Cross-Origin-Resource-Policy": "cross-origin"}
 """Headers that let every page load a file, also a page with cross-origin isolation.

@@ -21,6 +21,7 @@ from fedbus.agents.tools.dashboard.privacy_audits import PrivacyAudits
 from fedbus.agents.tools.dashboard.research import Research
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.agents.tools.dashboard.run_photos import RunPhotos
+from fedbus.agents.tools.dashboard.undo import Undo
 
 
 @asynccontextmanager
@@ -29,6 +30,7 @@ async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncItera
     data = DataControl(driver.settings, may_manage_runs=driver.settings.may_manage_runs(driver.bus.connection.settings))
     runs, downloads, guard = RunControl(driver, data.folder), Downloads(driver), driver.access.guard
     research = Research(driver, runs)
+    undo = Undo(runs)
 
     def route(method: str, path: str, handler: Handler, role: Required = "admin", *, one_run: bool = False) -> Route:
         endpoint = reporting_errors(handler, not_found=(RunUnknownError, DataUnknownError), spell=as_labels)
@@ -51,6 +53,8 @@ async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncItera
             route("POST", "/runs", runs.start),
             route("POST", "/runs/{run}/rounds", runs.start_round),
             route("POST", "/runs/{run}/cancel", runs.cancel),
+            route("POST", "/runs/{run}/back", undo.go_back),
+            route("POST", "/runs/{run}/removals", undo.take_out),
             route("POST", "/invitations", runs.invite),
             of_researcher("GET", "sites", research.sites),
             of_researcher("GET", "runs", research.runs),
