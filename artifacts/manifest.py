@@ -43,6 +43,8 @@ SUGGESTED_KEY = "suggested"
 """Key of `ArtifactManifest.base` with the reason for a model that fedbus suggested."""
 POOLING_KEY = "pooling"
 """Key of `ArtifactManifest.base` with the settings of `MeanPoolingClassifier`, if it is the model."""
+FROM_NAMES_KEY = "head_from_names"
+"""Key of `ArtifactManifest.base` that tells whether a new head for texts starts from its class names, or at random."""
 TRAINABLE = "trainable"
 """The role of the file with the initial trainable parameters, as raw little-endian float32. It is always present."""
 TOKENIZER = "tokenizer"
@@ -266,7 +268,7 @@ class ArtifactManifest(ManifestPart):
 
     @property
     def has_new_head(self) -> bool:
-        """Whether the build gave a pretrained model a new head, which has random weights."""
+        """Whether the build gave a pretrained model a new head, which has seen no example."""
         # `pooling` describes the new head of a text encoder.
         return bool(self.base.get("fresh_head") or self.base.get("pooling"))
 

@@ -158,7 +158,8 @@ def read_class_names(path: Path) -> tuple[str, ...]:
         if _is_table(content):
             raise ClassNamesError(
                 f"{path} looks like a table, not like class names; its first line is {content[0][:80]!r}",
-                hint="use the dataset prepared from it (--labels DATASET_FOLDER), or write such names as a JSON list",
+                hint="use the dataset prepared from it (--labels DATASET_FOLDER), or write such names as a JSON list; "
+                "classes with descriptions need the header name,description",
             )
     if len(content) < 2 or not all(isinstance(name, str) and name.strip() for name in content):
         raise ClassNamesError(f"{path} must list at least two class names, none of them empty", hint=_HINT)

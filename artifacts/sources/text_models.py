@@ -28,12 +28,14 @@ from transformers.models.auto.modeling_auto import (
     MODEL_FOR_SEQUENCE_CLASSIFICATION_MAPPING,
 )
 
+from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY, texts_for
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import POOLING_KEY
+from fedbus.artifacts.manifest import FROM_NAMES_KEY, POOLING_KEY
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.sources.declared_model import Model, Text
 from fedbus.artifacts.sources.hub import fetch_licence, fetch_tokenizer, load_config, load_pretrained, loading
 from fedbus.artifacts.sources.image_classifier import classes_of, has_classes, saved_names, sort_head
+from fedbus.artifacts.sources.named_head import are_codes, head_from_names
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.tokens import BYTES, MAX_TOKENS, PADDING, TOKENIZER_NAME, Tokenizer, open_tokenizer
 
@@ -49,6 +51,9 @@ With it, the default learning rate of 0.03 neither diverges nor takes many round
 """
 _RANDOM_TEXTS, _RANDOM_TOKENS = 32, 32
 """Number and length of the random texts whose mean activations are subtracted."""
+_NAMES_AT_ONCE = 32
+"""Number of class names in one pass of the encoder, which limits its memory."""
+_PADDING_TOKENS = ("<pad>", "[PAD]")
 
 
 @dataclass(frozen=True)
@@ -87,6 +92,7 @@ def load_text_classifier(
     source: str,
     *,
     classes: Sequence[str] | None = None,
+    descriptions: Mapping[str, str] | None = None,
     tokens: int | None = None,
     frozen: bool = True,
     seed: int = 0,
@@ -95,14 +101,15 @@ def load_text_classifier(
     """Load a text classifier from a local folder (as `save_pretrained` writes it) or by its name on the hub.
 
     A classifier keeps its own head if `classes` is None or has exactly its classes, in any order. Any other model gets
-    a new head for `classes`: see `MeanPoolingClassifier`.
+    a new head, which starts from the names of `classes`: see `MeanPoolingClassifier`.
 
     Args:
         source: the folder or the name.
         classes: the class names of the new head.
+        descriptions: what some classes are about, by name. They are read together with the names.
         tokens: the length of a text, by default `MAX_TOKENS` or as many as the model supports.
         frozen: whether only the head will be trained.
-        seed: random seed of the new head.
+        seed: random seed of a new head whose names mean nothing.
         remedy: the hint for a model that has no classes.
 
     Raises:
@@ -126,19 +133,21 @@ def load_text_classifier(
     longest = getattr(config, "max_position_embeddings", None) or MAX_TOKENS
     if tokens is not None and tokens > longest:
         raise ExportError(f"texts of {tokens} tokens exceed the {longest} tokens that {source!r} supports")
-    padding = getattr(config, "pad_token_id", None) or 0
+    tokens = tokens or min(longest, MAX_TOKENS)
+    padding = _padding_of(config, tokenizer)
     keeps_head = own and has_classes(config, names)
     model_class = AutoModelForSequenceClassification if keeps_head else AutoModel
     model = load_pretrained(model_class, source, optional=("pooler.",), attn_implementation="eager")
     if keeps_head:
         sort_head(model, names)
         module: torch.nn.Module = MaskedClassifier(model, padding)
-        pooling = None
+        new_head: dict[str, Any] = {}
     else:
         module = MeanPoolingClassifier(
             model, padding, classes=len(names), frozen=frozen, seed=seed, tokenizer=tokenizer
         )
-        pooling = {"layers": list(module.layers), "length": module.length}
+        is_named = module.start_from_names(texts_for(names, descriptions or {}), tokenizer, tokens)
+        new_head = {POOLING_KEY: {"layers": list(module.layers), "length": module.length}, FROM_NAMES_KEY: is_named}
     origin = {
         "source": source,
         "revision": getattr(config, "_commit_hash", None),
@@ -146,11 +155,12 @@ def load_text_classifier(
             key: value for key, value in json.loads(model.config.to_json_string()).items() if "label" not in key
         },
         "tensors": _tensor_names(module, model),
-        POOLING_KEY: pooling,
+        DESCRIPTIONS_KEY: dict(descriptions or {}),
+        **new_head,
     }
     spec = TextClassifierSpec(
         architecture=type(model).__name__,
-        tokens=tokens or min(longest, MAX_TOKENS),
+        tokens=tokens,
         vocabulary=len(tokenizer.classes),
         padding=padding,
         classes=check_name_lengths(names),
@@ -158,6 +168,15 @@ def load_text_classifier(
         licence=fetch_licence(source),
     )
     return TextClassifier(module.eval(), spec, Path(source).name or source, origin, file)
+
+
+def _padding_of(config: Any, tokenizer: Tokenizer) -> int:
+    """Return the id of the token that the model ignores."""
+    declared: int = getattr(config, "pad_token_id", None) or 0
+    # Multilingual MiniLM has the config of BERT, whose padding id is the first token of each of its texts.
+    if declared in tokenizer.encode_texts([""], MAX_TOKENS):
+        return next((tokenizer.classes.index(name) for name in _PADDING_TOKENS if name in tokenizer.classes), declared)
+    return declared
 
 
 def _has_head(config: Any) -> bool:
@@ -238,10 +257,29 @@ class MeanPoolingClassifier(torch.nn.Module):
 
     def forward(self, ids: torch.Tensor) -> torch.Tensor:
         """Return logits float32 [n, classes] for ids int64 [n, tokens]."""
+        logits: torch.Tensor = self.head(self._features(ids))
+        return logits
+
+    def start_from_names(self, texts: Sequence[str], tokenizer: Tokenizer, tokens: int) -> bool:
+        """Compute the head from a text for each class. Return False if these mean nothing, so that it stays random."""
+        if are_codes(texts):
+            return False
+        ids = torch.from_numpy(tokenizer.encode_texts(texts, tokens)).long()
+        longest = max(1, int((ids != PADDING).sum(1).max()))
+        ids = ids.masked_fill(ids == PADDING, self.padding)[:, :longest]
+        with torch.no_grad():
+            features = torch.cat([self._features(batch) for batch in ids.split(_NAMES_AT_ONCE)])
+        if (head := head_from_names(features)) is None:
+            return False
+        self.head.load_state_dict(head)
+        return True
+
+    def _features(self, ids: torch.Tensor) -> torch.Tensor:
+        """Return the inputs of the head, float32 [n, layers * hidden]."""
         means = self._means(ids) - self.centre
         norms = (means * means).sum(-1, keepdim=True).clamp(min=1e-12).sqrt()
-        logits: torch.Tensor = self.head((means * (self.length / norms)).flatten(1))
-        return logits
+        features: torch.Tensor = (means * (self.length / norms)).flatten(1)
+        return features
 
     def _means(self, ids: torch.Tensor) -> torch.Tensor:
         """Return the mean activations after each of the layers, without the padding, float32 [n, layers, hidden]."""

@@ -1,21 +1,27 @@
-"""Build the training artifacts of a pretrained image classifier once for this account, and find them again."""
+"""Build the training artifacts of a pretrained model once for this account, and find them again."""
 
 from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, STEP_HALF
+from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY
+from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME, POOLING_KEY, STEP, STEP_HALF, load_manifest
 from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.model_input import pixels_warning
+from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
+from fedbus.data.class_descriptions import DescribedClasses
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
 """Image classifier that commands and the dashboard suggest. It knows the 1,000 classes of ImageNet."""
+TEXT_MODEL = "sentence-transformers/all-MiniLM-L6-v2"
+"""Text encoder that hints suggest."""
 TRAINED_PART: Final = "head"
 """The trained part. All layers before it run only once for each photo."""
 FROZEN_DTYPE: Final = "int8"
@@ -28,7 +34,7 @@ _BUILD = 4
 
 def build_pretrained(
     model: str,
-    classes: Sequence[str] | None = None,
+    classes: Sequence[str] | DescribedClasses | None = None,
     *,
     report: Callable[[str], None] = lambda line: None,
     stage: Callable[[str], None] = lambda text: None,
@@ -37,8 +43,8 @@ def build_pretrained(
     """Return the folder with the artifacts of a model. Build them if this account has none yet.
 
     Args:
-        model: name of an image classifier on the Hugging Face hub, or a folder that ``save_pretrained`` wrote.
-        classes: class names for a new head. By default, the model keeps its own head.
+        model: name of a model on the Hugging Face hub, or a folder that ``save_pretrained`` wrote.
+        classes: the classes of a new head. By default, the model keeps its own head.
         report: called with a line for the operator if the model has to be built.
         stage: called with a short text before each slow part of the build.
         takes_texts: whether the model may be a text encoder.
@@ -46,8 +52,11 @@ def build_pretrained(
     Raises:
         ExportError: torch is not installed, or the model cannot be loaded or exported.
     """
-    folder = cache_folder() / "models" / _name(model, classes)
-    if (folder / MANIFEST_NAME).exists():
+    descriptions: Mapping[str, str] = {}
+    if isinstance(classes, DescribedClasses):
+        classes, descriptions = classes.names, classes.descriptions
+    folder = cache_folder() / "models" / _name(model, classes, descriptions)
+    if _is_built(folder):
         return folder
     report(f"building {model} for the training, once on this machine: {folder}")
     try:
@@ -68,12 +77,26 @@ def build_pretrained(
     else:
         source = prepare_model_folder(model, cache_folder(), report=report)
         if takes_texts and is_text_classifier(source):
-            base = load_text_classifier(source, classes=classes, remedy="name the classes: `sources.classes=spam,fine`")
+            remedy = "name the classes: `sources.classes=spam,fine`"
+            base = load_text_classifier(source, classes=classes, descriptions=descriptions, remedy=remedy)
         else:
             base = load_base(source, classes=classes, stage=stage)
+    if descriptions and DESCRIPTIONS_KEY not in base.about:
+        report(f"{model} does not read texts, so the descriptions of the classes have no effect")
     if assumed := pixels_warning(build_artifacts(base, options, folder, command=command, stage=stage)):
         report(assumed)
     return folder
+
+
+def check_input(model: str, folder: Path, *, has_texts: bool) -> None:
+    """Raise WrongUsageError if the artifacts of a model are for photos and the data are texts, or the reverse."""
+    takes_texts = isinstance(load_manifest(folder, verify=False).model, TextClassifierSpec)
+    if has_texts and not takes_texts:
+        hint = f"name a text encoder, such as `sources.model={TEXT_MODEL}`"
+        raise WrongUsageError(f"{model} takes photos, and the data are texts", hint=hint)
+    if takes_texts and not has_texts:
+        hint = f"name a model for photos, such as `sources.model={FEW_PHOTOS_MODEL}`"
+        raise WrongUsageError(f"{model} takes texts, and the data are not texts with labels", hint=hint)
 
 
 def all_pretrained() -> list[Path]:
@@ -81,10 +104,19 @@ def all_pretrained() -> list[Path]:
     return sorted(path.parent for path in (cache_folder() / "models").glob(f"*/{MANIFEST_NAME}"))
 
 
-def _name(model: str, classes: Sequence[str] | None) -> str:
+def _is_built(folder: Path) -> bool:
+    """Return whether a folder has current artifacts. Earlier versions gave each text encoder a random head."""
+    if not (folder / MANIFEST_NAME).exists():
+        return False
+    about = load_manifest(folder, verify=False).base
+    return POOLING_KEY not in about or FROM_NAMES_KEY in about
+
+
+def _name(model: str, classes: Sequence[str] | None, descriptions: Mapping[str, str]) -> str:
     """Return a readable folder name, which differs for other models, classes and changed local files."""
     path = Path(model)
     files = [path.resolve(), *sorted(path.iterdir())] if path.is_dir() else []
     changed = [(str(file), file.stat().st_mtime_ns) for file in files]
-    key = hashlib.sha256(repr((_BUILD, model, classes and list(classes), changed)).encode()).hexdigest()
+    identity = (_BUILD, model, classes and list(classes), changed, *descriptions.items())
+    key = hashlib.sha256(repr(identity).encode()).hexdigest()
     return f"{re.sub(r'[^A-Za-z0-9.-]+', '-', model).strip('-.')[-60:]}-{key[:12]}"

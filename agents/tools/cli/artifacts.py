@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import shlex
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from inspect import Parameter
 from pathlib import Path
@@ -20,6 +20,7 @@ from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import (
+    FROM_NAMES_KEY,
     ORT_TRAINING,
     STEP,
     STEP_HALF,
@@ -34,7 +35,8 @@ from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions, parse_mode
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested
-from fedbus.data.class_names import as_given, read_class_names
+from fedbus.data.class_descriptions import read_classes
+from fedbus.data.class_names import as_given
 from fedbus.data.sites.schema_files import described_by, is_schema
 from fedbus.data.wording import first_of
 
@@ -104,7 +106,8 @@ def build(
         typer.Option(
             "--labels",
             help="File with class names, or dataset folder. A Hugging Face classifier with other classes gets a "
-            "new head, a fedbus.Model only the names. Language models ignore them. Default: those of --data.",
+            "new head, a fedbus.Model only the names. Language models ignore them. A head for texts starts from the "
+            "names, or from a CSV file with the columns name and description. Default: those of --data.",
             exists=True,
         ),
     ] = None,
@@ -160,12 +163,14 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     from fedbus.artifacts.sources.model_file import is_function, load_function
 
     classes, quantity, examples = None, None, None
+    descriptions: Mapping[str, str] = {}
     if labels is not None and (labels.is_dir() or is_schema(labels)):
         dataset = described_by(labels)
         classes, quantity, examples = dataset.classes, quantity_of(dataset), dataset.form
         window = window or (dataset.tokens if dataset.vocabulary else None)
     elif labels is not None:
-        classes = read_class_names(labels)
+        described = read_classes(labels)
+        classes, descriptions = described.names, described.descriptions
     if is_function(model):
         return load_function(model, classes=classes, quantity=quantity, examples=examples, seed=options.seed)
     try:
@@ -187,7 +192,9 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     )
     if quantity is None and is_text_classifier(model):
         frozen = parse_mode(options.mode).kind.startswith("head")
-        return load_text_classifier(model, classes=classes, tokens=window, frozen=frozen, seed=options.seed)
+        return load_text_classifier(
+            model, classes=classes, descriptions=descriptions, tokens=window, frozen=frozen, seed=options.seed
+        )
     if is_language_model(model):
         if classes:
             errors.print(f"{model} predicts the next token and has no classes, so the class names have no effect")
@@ -225,6 +232,8 @@ def _print_manifest(manifest: ArtifactManifest, directory: Path) -> None:
     if activation := manifest.base.get("activation"):
         loss = "training uses" if manifest.base.get("loss_of_logits") else "its loss gets them, and predictions use"
         rows["outputs"] = f"the model returns probabilities; {loss} the logits before the {activation}"
+    if (is_named := manifest.base.get(FROM_NAMES_KEY)) is not None:
+        rows["new head"] = "starts from the class names" if is_named else "random, because the class names mean nothing"
     if isinstance(spots := manifest.base.get("weak_spots"), list):
         rows["warning"] = "; ".join(map(str, spots))
     if assumed := pixels_warning(manifest):

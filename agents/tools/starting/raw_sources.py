@@ -14,14 +14,17 @@ from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained, check_input
 from fedbus.agents.tools.starting.request import PreparationListener
-from fedbus.data.class_names import labels_in
+from fedbus.bus.process.files import temporary_folder
+from fedbus.data.class_names import labels_in, sorted_names
 from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, DatasetManifest, load_dataset
 from fedbus.data.errors import PreparationError
+from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.images.decoding import image_suffixes
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
-from fedbus.data.preparing.sources import read_source
+from fedbus.data.preparing.sources import read_source, read_sources
+from fedbus.data.preparing.text_examples import LabelledTexts
 
 
 def is_raw(data: Path | None) -> bool:
@@ -44,7 +47,7 @@ def prepare_raw(
     """Write the datasets of the users and of the evaluation. Return them, and the artifacts of ``model``.
 
     Args:
-        model: name of an image classifier on the Hugging Face hub, or a folder with one.
+        model: name of an image classifier or a text encoder on the Hugging Face hub, or a folder with one.
         has_labels: whether the labels are those of the source, such as the names of the photos' folders. The model then
             gets a new head for them. Otherwise a labeller finds them among the model's own classes.
 
@@ -52,21 +55,51 @@ def prepare_raw(
         ExportError: the model cannot be loaded or built.
         FedbusError: the source cannot be read, or does not fit the model.
     """
-    source, artifacts = preparation.source, None
-    assert isinstance(source, Path)
-    if model is not None:
-        if "/" not in model and not Path(model).exists() and (near := get_close_matches(model.lower(), FITS, n=1)):
-            raise PreparationError(f"there is no model {model!r} for these data", hint=f"did you mean {near[0]}?")
-        if source.is_dir() and not any(path.suffix.lower() in image_suffixes() for path in source.rglob("*")):
-            raise PreparationError(f"{source} has no photos", hint="leave out `sources.model` for other data")
-        classes = photo_classes(source, preparation) if has_labels else None
-        with listener.building() as stage:
-            artifacts = build_pretrained(model, classes or None, report=listener.note, stage=stage)
+    artifacts = None if model is None else _build_for(preparation, model, listener, has_labels=has_labels)
     preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE, for_new_model=model is None)
     with listener.reading(preparation) as progress:
         data = prepare_data(preparation, progress=progress)
     listener.prepared(preparation, data, has_labels=has_labels)
     return data, artifacts
+
+
+def _build_for(preparation: Preparation, model: str, listener: PreparationListener, *, has_labels: bool) -> Path:
+    """Return the artifacts of a pretrained model for the photos or texts of a source."""
+    source = preparation.source
+    assert isinstance(source, Path)
+    if "/" not in model and not Path(model).exists() and (near := get_close_matches(model.lower(), FITS, n=1)):
+        raise PreparationError(f"there is no model {model!r} for these data", hint=f"did you mean {near[0]}?")
+    if _has_photos(source):
+        classes = photo_classes(source, preparation) if has_labels else None
+        has_texts = False
+    else:
+        classes = _text_classes(source, preparation)
+        has_texts = classes is not None
+        if source.is_dir() and not has_texts:
+            hint = "leave out `sources.model` for other data"
+            raise PreparationError(f"{source} has no photos, and no texts with labels", hint=hint)
+    with listener.building() as stage:
+        artifacts = build_pretrained(model, classes or None, report=listener.note, stage=stage, takes_texts=has_texts)
+    check_input(model, artifacts, has_texts=has_texts)
+    return artifacts
+
+
+def _has_photos(source: Path) -> bool:
+    return source.is_dir() and any(path.suffix.lower() in image_suffixes() for path in source.rglob("*"))
+
+
+def _text_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | None:
+    """Return the classes of the users' texts, or None for other data."""
+    with temporary_folder("unpacked") as folder:
+        content = unpack(source, folder).content if is_archive(source) else source
+        # The preparation reads the source again, and tells then what it has guessed.
+        texts, *_ = read_sources(content, None, options, note=lambda sentence: None)
+    if not isinstance(texts, LabelledTexts):
+        return None
+    classes = texts.classes or sorted_names(texts.labels)
+    if len(classes) < 2:
+        raise PreparationError(f"all texts of {source} have one class", hint="add texts of another class")
+    return classes
 
 
 def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:

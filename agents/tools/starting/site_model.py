@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_form
-from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
+from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained, check_input
 from fedbus.agents.tools.starting.request import PreparationListener
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
 from fedbus.artifacts.model_input import form_of
@@ -60,10 +60,15 @@ def artifacts_for(
                 f"a table has the models {' and '.join(FITS)}, and not `sources.model={model}`",
                 hint="name one of them, or leave `sources.model` out for a perceptron",
             )
-        if artifacts is not None or dataset.image is None:
-            raise WrongUsageError("`sources.model` needs photos, and no `sources.artifacts`", hint=build)
+        has_texts = dataset.vocabulary is not None
+        if artifacts is not None or not (has_texts or dataset.image):
+            raise WrongUsageError(
+                "`sources.model` needs photos or labelled texts, and no `sources.artifacts`", hint=build
+            )
         with listener.building() as stage:
-            return build_pretrained(model, dataset.classes, report=listener.note, stage=stage)
+            folder = build_pretrained(model, dataset.classes, report=listener.note, stage=stage, takes_texts=True)
+        check_input(model, folder, has_texts=has_texts)
+        return folder
     if artifacts is not None:
         manifest = load_manifest(artifacts, verify=False)
         # Sites give photos and texts the size that the model takes.

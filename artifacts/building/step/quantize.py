@@ -31,6 +31,8 @@ x86 CPUs without VNNI add the products of two weights and two activations in 16 
 """
 _CACHED_VALUES = 1 << 17
 """Number of weights to quantize at once."""
+_LARGE_TABLE = 1 << 24
+"""Number of values above which a table of embeddings is stored as int8. Those for many languages have 100 million."""
 _SMALLEST_SCALE = np.float32(1e-30)
 """It avoids a division by zero for rows and columns of zeros."""
 # Constants that all quantized matrix products of a model share.
@@ -48,14 +50,15 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
 
     "int8" also quantizes both factors of products with a weight matrix. onnxruntime recognises them by their operators
     DequantizeLinear and multiplies bytes. Each column of the matrix has its own scale. Each row of activations gets its
-    scale at runtime, so an example does not depend on the others in its batch.
+    scale at runtime, so an example does not depend on the others in its batch. Large tables of embeddings become bytes
+    too, with a scale for each row.
     """
     model = onnx.load(exact)
     graph = model.graph
     constants: _Arrays = {tensor.name: numpy_helper.to_array(tensor) for tensor in graph.initializer}
     nodes = list(graph.node)
     if stored == "int8":
-        nodes = _convert_to_int8(nodes, constants)
+        nodes = _convert_tables(_convert_to_int8(nodes, constants), constants)
     used = _inputs(nodes)
     constants = {name: value for name, value in constants.items() if name in used}
     replace_all(graph.node, [*_convert_to_float16(constants), *nodes])
@@ -102,6 +105,35 @@ def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
         new_nodes += _int8_matmul(source, result, *node.input[2:])
     used = _inputs(new_nodes)
     return [node for node in new_nodes if node not in transposes or node.output[0] in used]
+
+
+def _convert_tables(nodes: list[Any], constants: _Arrays) -> list[Any]:
+    """Return the nodes with look-ups in large tables in int8. Add the quantized tables to `constants`."""
+    new_nodes: list[Any] = []
+    for node in nodes:
+        takes_rows = node.op_type == "Gather" and not attributes_of(node).get("axis")
+        table = constants.get(node.input[0]) if takes_rows else None
+        if table is None or table.dtype != np.float32 or table.ndim != 2 or table.size <= _LARGE_TABLE:
+            new_nodes.append(node)
+            continue
+        name, ids = node.input
+        scales = np.maximum(np.abs(table).max(1), _SMALLEST_SCALE) / np.iinfo(np.int8).max
+        constants[f"{name}.bytes"] = np.rint(table / scales[:, None]).astype(np.int8)
+        constants[f"{name}.scales"] = scales
+        new_nodes += _int8_lookup(name, ids, node.output[0])
+    return new_nodes
+
+
+def _int8_lookup(table: str, ids: str, result: str) -> list[Any]:
+    """Return nodes that convert only the chosen rows to float32, so that the table also stays small in memory."""
+    rows, levels, scales, column = (f"{result}.{name}" for name in ("rows", "levels", "row_scales", "column"))
+    return [
+        make_node("Gather", [f"{table}.bytes", ids], [rows]),
+        make_node("Cast", [rows], [levels], to=TensorProto.FLOAT),
+        make_node("Gather", [f"{table}.scales", ids], [scales]),
+        make_node("Unsqueeze", [scales, "bytes.last_axis"], [column]),
+        make_node("Mul", [levels, column], [result]),
+    ]
 
 
 def quantize_columns(weights: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDArray[np.float32]]:

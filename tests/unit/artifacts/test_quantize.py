@@ -11,6 +11,7 @@ import torch
 from numpy.typing import NDArray
 
 from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.building.step import quantize
 from fedbus.artifacts.building.step.parity_check import REDUCED_TOLERANCE, compare_reduced
 from fedbus.artifacts.building.step.quantize import quantize_columns, write_quantized
 from fedbus.artifacts.engines.sessions import InferenceSession, ort
@@ -20,7 +21,7 @@ from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ArtifactManifest, ReducedAs, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.sources.declared_model import Model, Vectors
+from fedbus.artifacts.sources.declared_model import Model, Text, Vectors
 from fedbus.artifacts.weights import read_weights, whole_model_roles
 from tests.conftest import BuiltOnce
 from tests.unit.artifacts.shared_builds import int8_artifacts, wide_vit
@@ -189,3 +190,17 @@ def test_a_reduced_backbone_is_rejected_when_activations_differ_by_more_than_a_q
     assert (found.features_error, found.same_predictions) == (REDUCED_TOLERANCE, 1)
     with pytest.raises(SelfCheckError, match=r"differ from float32 by 0\.26"):
         compare_reduced(Scaled(1), Scaled(1.26), "int8", inputs)
+
+
+def test_a_large_table_of_embeddings_takes_a_byte_for_each_value(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    values = 256 * 128
+    monkeypatch.setattr(quantize, "_LARGE_TABLE", values - 1)
+    layers = torch.nn.Sequential(torch.nn.Embedding(256, 128), torch.nn.Flatten(), torch.nn.Linear(4 * 128, 2))
+    options = BuildOptions("head", backbone_dtype="int8", engines=(STEP,))
+    manifest = build_artifacts(Model(layers, Text(4, vocabulary=256), classes=2), options, tmp_path, command="test")
+    assert manifest.files["prefix"].size < 1.2 * values
+    ids = np.array([[0, 7, 100, 255]], np.float32)
+    exact = engine_of(manifest, tmp_path, "exact_prefix").features(ids)
+    assert relative_error(engine_of(manifest, tmp_path).features(ids), exact) < 0.01

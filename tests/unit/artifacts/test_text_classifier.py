@@ -16,11 +16,12 @@ from transformers import BertConfig, BertModel, DistilBertConfig, DistilBertForS
 from fedbus.artifacts.building.build import Buildable, build_artifacts
 from fedbus.artifacts.building.step.files import split_model
 from fedbus.artifacts.building.trainable_model import TrainableModel
+from fedbus.artifacts.class_texts import class_texts
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.pretrained import find_config, is_own, write_pretrained, write_tokenizer
 from fedbus.artifacts.exported.usage import usage_section
-from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths
+from fedbus.artifacts.manifest import FROM_NAMES_KEY, STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import BuildOptions, parse_mode
 from fedbus.artifacts.sources.declared_model import Model, Text
@@ -99,11 +100,12 @@ def test_an_encoder_gets_a_head_and_both_exported_programs_agree(
     encoder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert is_text_classifier(str(encoder))
-    model = load_text_classifier(str(encoder), classes=("a", "b", "c"), tokens=12)
+    model = load_text_classifier(str(encoder), classes=("a", "b", "c"), descriptions={"b": "we meet"}, tokens=12)
     short = torch.tensor([[2, 4, 5, 3], [2, 9, 3, 0]])
     torch.testing.assert_close(model.module(short), model.module(torch.nn.functional.pad(short, (0, 5))))
     manifest = build(model, tmp_path / "artifacts")
     assert manifest.model == model.describe(manifest.model.parameters_total)
+    assert class_texts(manifest) == ("a", "b: we meet", "c")
     assert [tensor.shape for tensor in manifest.trainable] == [(3, 3 * 16), (3,)]
     assert TOKENIZER_NAME not in {file.path for file in manifest.files_of(STEP).values()}
     with_onnxruntime, with_transformers = printed_by_programs(
@@ -171,3 +173,25 @@ def test_a_tokenizer_is_converted_from_a_vocabulary(encoder: Path, tmp_path: Pat
     (tmp_path / "vocab.txt").write_text("[PAD]\n[UNK]\n[CLS]\n[SEP]\n[MASK]\nwon\nyou\n")
     for source in (load_text_classifier(str(tmp_path), classes=("a", "b")).tokenizer, tmp_path):
         assert open_tokenizer(source).encode_texts(["You won"], 4).tolist() == [[2, 6, 5, 3]]
+
+
+@pytest.mark.parametrize("frozen", [True, False])
+def test_a_new_head_knows_its_names_and_descriptions(encoder: Path, frozen: bool) -> None:
+    classes = ("have_won", "weMeet", "other")
+    model = load_text_classifier(str(encoder), classes=classes, descriptions={"other": "a prize"}, frozen=frozen)
+    ids = open_tokenizer(encoder).encode_texts(["You have won", "Shall we meet", "what a prize !"], 8).clip(0)
+    assert model.module(torch.from_numpy(ids).long()).argmax(1).tolist() == [0, 1, 2]
+    assert model.about[FROM_NAMES_KEY]
+
+
+@pytest.mark.parametrize("classes", [("0", "1"), ("a", "b"), ("prize_1", "prize_2_b"), ("unknown", "words")])
+def test_names_without_a_meaning_leave_the_head_random(encoder: Path, classes: tuple[str, ...]) -> None:
+    model = load_text_classifier(str(encoder), classes=classes)
+    assert model.about[FROM_NAMES_KEY] is False
+    assert 0 < model.module.state_dict()["head.weight"].abs().max() < 0.1
+
+
+def test_a_token_of_every_text_is_not_taken_for_padding(encoder: Path, tmp_path: Path) -> None:
+    BertModel.from_pretrained(encoder, pad_token_id=WORDS.index("[CLS]")).save_pretrained(tmp_path)
+    model = load_text_classifier(str(with_tokenizer(tmp_path)), classes=("a", "b"))
+    assert model.spec.padding == WORDS.index("[PAD]")

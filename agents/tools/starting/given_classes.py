@@ -1,0 +1,36 @@
+"""Read the setting `sources.classes`, which names the classes of a new head."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
+from fedbus.data.class_descriptions import DescribedClasses, classes_in_json, read_classes
+
+
+def given_classes(given: Sequence[str], folder: Path) -> DescribedClasses:
+    """Return the classes in a list, in one text with commas, in a JSON object, or in a file of ``folder``.
+
+    Raises:
+        FedbusError: there are too few or too many, or a name or a description cannot be used.
+    """
+    if len(given) != 1:
+        return _listed(given)
+    (text,) = given
+    if "," not in text and os.path.isfile(folder / text):
+        return read_classes(folder / text)
+    return classes_in_json(text, "`sources.classes`") or _listed(text.split(","))
+
+
+def _listed(given: Sequence[str]) -> DescribedClasses:
+    names = tuple(name.strip() for name in given if name.strip())
+    are_different = len({name.casefold() for name in names}) == len(names)
+    if not (are_different and 2 <= len(names) <= MAX_CLASSES and max(map(len, names)) <= MAX_CLASS_NAME):
+        raise WrongUsageError(
+            f"`sources.classes` takes 2 to {MAX_CLASSES:,} different names of at most {MAX_CLASS_NAME} characters",
+            hint="write `sources.classes=robin,wren`, or name a file with one on each line",
+        )
+    return DescribedClasses(names)
