@@ -19,6 +19,7 @@ from pydantic import TypeAdapter
 from fedbus.agents.core.client_protocol.absence import Attendance
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.leases import TaskKey
+from fedbus.agents.core.client_protocol.secret_sums import SecretSums
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.rounds.answer_round import most_updates_of_visitor
@@ -214,6 +215,7 @@ class Runs:
         knows_all: True once finished runs have been read, too.
         of_sites: the runs that name each site, open or finished.
         site_data: which events and objects have data of sites.
+        secret_sums: which objects have class sums.
         attendance: what the sites of each open run still owe, if it has any.
         models: the model that the pages of each open run use.
     """
@@ -225,6 +227,7 @@ class Runs:
         self._open: dict[str, _OpenRun] = {}
         self.of_sites = defaultdict[str, list[str]](list)
         self.site_data = SiteDataIndex()
+        self.secret_sums = SecretSums()
         self._owners: dict[str, str] = {}
         self.attendance: dict[str, Attendance] = {}
         self.models: dict[str, ModelInUse] = {}
@@ -275,6 +278,7 @@ class Runs:
         if data.run in self.attendance:
             self.attendance[data.run].fold(data)
         self.site_data.fold(data)
+        self.secret_sums.fold(data)
         self._summaries[data.run].fold(stored)
         run = self._open.get(data.run)
         return None if run is None else self._update(run, data)
@@ -298,6 +302,7 @@ class Runs:
         if started.owner:
             self._owners[started.run] = started.owner
         self.site_data.fold(started)
+        self.secret_sums.fold(started)
         for site in started.config.sites:
             self.of_sites[site].append(started.run)
         if dataset is not None:

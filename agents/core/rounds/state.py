@@ -38,7 +38,7 @@ from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingErro
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
-ClosingReason = Literal["quorum", "all", "deadline", "period"]
+ClosingReason = Literal["quorum", "all", "deadline", "period", "operator"]
 """Why a round closes: see ``RoundClosed.reason``."""
 _STREAM_ATTEMPT = "seq-"
 """Prefix of ``UpdateRejected.attempt`` for updates in the stream. The gateway's rejections name a lease instead."""
