@@ -5,27 +5,27 @@ A line such as `billing: invoices` is a name, because names can contain any char
 
 from __future__ import annotations
 
+import csv
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.class_names import check_name_lengths, read_class_names
 from fedbus.data.encodings import read_limited_text
-from fedbus.data.errors import ClassNamesError, TableError
-from fedbus.data.formats.delimited import read_delimited
+from fedbus.data.errors import ClassNamesError
 from fedbus.data.wording import quoted
 
 MAX_DESCRIPTION = 500
 """Longest description in characters. A model reads about as much of a text."""
+_SEPARATORS = ",;\t|"
 _NAME_COLUMNS = ("name", "class", "label")
 _DESCRIPTION_COLUMN = "description"
 _CODE_FENCE = re.compile(r"^```\w*", re.MULTILINE)
 """Surrounds a table that was copied from Markdown."""
 _HINT = 'write a CSV file with the header name,description, or JSON such as {"billing": "invoices", "other": ""}'
-_Rows = Sequence[tuple[str | None, object]]
 
 
 @dataclass(frozen=True)
@@ -62,35 +62,42 @@ def classes_in_json(text: str, source: str) -> DescribedClasses | None:
 
 
 def _classes_in_table(text: str, source: str) -> DescribedClasses | None:
-    is_json_list = text.lstrip().startswith("[")
-    if is_json_list or not any(map(_is_header, text.splitlines())):
+    if text.lstrip().startswith("["):
+        # This is a JSON list of names.
         return None
+    lines = _CODE_FENCE.sub("", text).splitlines(keepends=True)
+    for number, line in enumerate(lines, 1):
+        for separator in _SEPARATORS:
+            header = [cell.strip().strip('"').strip().casefold() for cell in line.split(separator)]
+            if _DESCRIPTION_COLUMN in header and any(name in header for name in _NAME_COLUMNS):
+                return _checked([*_rows_below(header, lines[number:], separator, source)], source)
+    return None
+
+
+def _rows_below(header: list[str], lines: list[str], separator: str, source: str) -> Iterator[tuple[str, str]]:
+    """Yield names and descriptions. People type commas without quotes, so a last description takes the rest."""
     try:
-        table = read_delimited(source, _CODE_FENCE.sub("", text))
-    except TableError as error:
-        hint = "write a row for each class, and put a description that has commas in double quotes"
-        raise ClassNamesError(error.message, hint=hint) from None
-    columns = {name.strip().casefold(): name for name in table.columns}
-    name_column = next((columns[name] for name in _NAME_COLUMNS if name in columns), None)
-    if name_column is None or _DESCRIPTION_COLUMN not in columns:
-        raise ClassNamesError(f"the header of {source} does not fit its rows", hint=_HINT)
-    names = table.columns[name_column].tolist()
-    descriptions = table.columns[columns[_DESCRIPTION_COLUMN]].tolist()
-    return _checked([*zip(names, descriptions, strict=True)], source)
+        rows = list(csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True))
+    except csv.Error as error:
+        raise ClassNamesError(f"{source} is not valid CSV: {error}", hint="check its double quotes") from None
+    name_column = next(name for name in _NAME_COLUMNS if name in header)
+    for row in rows:
+        cells = dict(zip(header, row, strict=False))
+        surplus = [cell for cell in row[len(header) :] if cell.strip()]
+        if surplus and header[-1] != _DESCRIPTION_COLUMN:
+            message = f"the row {quoted(row[0])} of {source} has more cells than the header"
+            raise ClassNamesError(message, hint="put its description in double quotes")
+        if any(cell.strip() for cell in row):
+            yield cells.get(name_column, ""), f"{separator} ".join([cells.get(_DESCRIPTION_COLUMN, ""), *surplus])
 
 
-def _is_header(line: str) -> bool:
-    cells = {cell.strip().strip('"').casefold() for cell in re.split(r"[,;|\t]", line)}
-    return _DESCRIPTION_COLUMN in cells and not cells.isdisjoint(_NAME_COLUMNS)
-
-
-def _checked(rows: _Rows, source: str) -> DescribedClasses:
+def _checked(rows: Sequence[tuple[str, object]], source: str) -> DescribedClasses:
     if not 2 <= len(rows) <= MAX_CLASSES:
         raise ClassNamesError(f"{source} must have 2 to {MAX_CLASSES:,} classes, not {len(rows):,}", hint=_HINT)
     names: dict[str, str] = {}
     descriptions = {}
     for cell, description in rows:
-        name = (cell or "").strip()
+        name = cell.strip()
         if not name:
             raise ClassNamesError(f"{source} has a class without a name", hint=_HINT)
         if name.casefold() in names:

@@ -22,6 +22,7 @@ def from_file(content: str, folder: Path) -> DescribedClasses:
     "content",
     [
         'name,description\nbilling,"fees, invoices"\nNone\n',
+        "name, description\nbilling, fees, invoices\n\nNone,\n",
         "\ufeffDescription;Class\r\nfees, invoices;billing\r\n;None\r\n",
         "```csv\nlabel\tdescription\nbilling\tfees,  invoices \nNone\t\n```\n",
         '{"billing": "fees, invoices", "None": null}',
@@ -31,7 +32,7 @@ def test_a_table_or_an_object_describes_classes(content: str, tmp_path: Path) ->
     assert from_file(content, tmp_path) == DescribedClasses(("billing", "None"), {"billing": "fees, invoices"})
 
 
-@pytest.mark.parametrize("names", [("bug: app", "bug: web"), ("<=50K", ">50K"), ("name", "description"), ("{", "}")])
+@pytest.mark.parametrize("names", [("bug: app", "bug: web"), ("<=50K", ">50K"), ("name", "description"), ("{a", "b}")])
 def test_no_character_in_a_name_begins_a_description(names: tuple[str, ...], tmp_path: Path) -> None:
     for given in (names, [",".join(names)]):
         assert given_classes(given, tmp_path) == DescribedClasses(names)
@@ -55,8 +56,8 @@ def test_an_object_needs_no_file_and_its_descriptions_have_a_limit(tmp_path: Pat
         ('{"a": "x"}', "classes, not 1"),
         ("name,description\nbilling,fees\n,parcels\n", "without a name"),
         ("billing,fees\ndelivery,parcels\n", "need the header"),
-        ("name,description\nbilling,fees, invoices\ndelivery,parcels\n", "double quotes"),
-        ("name,description\nbilling,fees, invoices\ndelivery,parcels, delays\n", "double quotes"),
+        ("description,name\nfees, invoices,billing\nparcels,delivery\n", "double quotes"),
+        ('name,description\nbilling,"fees\ndelivery,parcels\n', "double quotes"),
     ],
 )
 def test_unclear_descriptions_are_refused(content: str, reason: str, tmp_path: Path) -> None:
