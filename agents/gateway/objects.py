@@ -20,6 +20,7 @@ from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
 from fedbus.agents.gateway.run_objects import ObjectsByRun
 from fedbus.agents.gateway.site_presence import SitePresence
 from fedbus.bus.errors import FedbusError, ObjectMissingError
+from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
 
 log = logging.getLogger(__name__)
@@ -141,7 +142,19 @@ class ObjectPaths:
         if self._driver.runs.is_secret(sha256) is None:
             # No open run needs the object. Whether it is secret depends on finished runs.
             await self._driver.wait_for_recall()
-        return bool(self._driver.runs.is_secret(sha256))
+        return bool(self._driver.runs.is_secret(sha256)) or await self._is_secret_sum(sha256, grant)
+
+    async def _is_secret_sum(self, sha256: str, grant: Grant) -> bool:
+        """Return whether the object has class sums, which only administrators may read."""
+        gets_only_listed = grant.run or grant.site or grant.researcher
+        if gets_only_listed or grant.allows("admin"):
+            return False
+        sums = self._driver.runs.secret_sums
+        for run in list(sums.open_runs):
+            # An event feed can name an object before this gateway has read the event.
+            if newest := await self._bus.newest(events_of(run)):
+                await self._driver.reached(newest.sequence)
+        return sha256 in sums
 
     async def _is_of_site(self, sha256: str, site: str) -> bool:
         await self._driver.wait_for_recall()

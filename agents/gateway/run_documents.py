@@ -9,12 +9,14 @@ import asyncio
 import logging
 
 from fedbus.agents.core.client_protocol.runs import RECALLED_EVENTS, Runs
+from fedbus.agents.core.client_protocol.secret_sums import SUM_EVENTS, SecretSums
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.runtime.start_position import run_boundaries
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of_type, valid_token
 
@@ -86,4 +88,10 @@ class RunDocuments:
                 runs.recall(stored)
             # There may be thousands of runs. Let the event loop serve clients in between.
             await asyncio.sleep(0)
+        await self._recall_sums(runs.secret_sums)
         runs.finish_recall()
+
+    async def _recall_sums(self, sums: SecretSums) -> None:
+        for run in list(sums.open_runs):
+            async for stored in stored_events(self._bus, [events_of_type(each.TYPE, run) for each in SUM_EVENTS]):
+                sums.fold(stored.event.data)

@@ -103,6 +103,11 @@ async def audit_user(
         raise AuditRefusedError(f"the users of {started.run} keep their examples", hint=_ONLY_SIMULATED_HINT)
     if noise is not None and started.config.protection is not None:
         raise AuditRefusedError(f"{started.run} is protected, so its sums have their noise", hint="omit --noise")
+    if started.config.has_class_sums:
+        raise AuditRefusedError(
+            f"the audit attacks only trained updates, and {started.run} has class sums",
+            hint="that proves nothing: they show each label, and the sum of one example is its embedding",
+        )
     if not started.config.has_graph:
         raise AuditRefusedError(
             f"the audit rebuilds only images from a model's graph, and {started.run} has none",

@@ -49,6 +49,7 @@ class Eraser:
         fate_of: decides from the subject and the data of an event. A malformed message has no data.
         reason: is recorded with each erased object.
         progress: is called with the number of events and objects that are erased so far.
+        released_by: returns the digests of the objects that a kept event names, but no longer keeps.
     """
 
     def __init__(
@@ -57,10 +58,12 @@ class Eraser:
         fate_of: Callable[[str, Payload | None], Fate],
         reason: str,
         progress: Callable[[int], object],
+        released_by: Callable[[Payload], list[str]] = lambda data: [],
     ) -> None:
         self._objects = objects
         self._connection = objects.bucket.connection
         self._fate_of = fate_of
+        self._released_by = released_by
         self._progress = progress
         self._entries: dict[str, ObjectEntry] = {}
         self._is_json: dict[str, bool] = {}
@@ -115,7 +118,9 @@ class Eraser:
                 digests, data = digests_in(message.data), payload_in(message.data)
                 fate = self._fate_of(message.subject, data)
                 if fate is Fate.KEPT:
-                    await self._keep(set(digests), data)
+                    released = self._released_by(data) if data else []
+                    await self._keep(set(digests).difference(released), data)
+                    await self._release(released)
                 else:
                     await self._release(digests)
                 if fate is Fate.ERASED:

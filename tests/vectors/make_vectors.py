@@ -48,6 +48,7 @@ from fedbus.artifacts.pixels import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref
 from tests.vectors.fits import coefficient_cases
 from tests.vectors.local_steps import local_step_cases
+from tests.vectors.model_choices import choice_cases
 from tests.vectors.page_rules import page_rule_cases
 from tests.vectors.protection import protection_cases
 from tests.vectors.run_views import view_cases
@@ -70,7 +71,7 @@ def main() -> None:
 def _text(name: str, cases: object) -> str:
     # The files with runs are large, so they are written without whitespace.
     compact = json.dumps(cases, separators=(",", ":"))
-    return (compact if name in ("run_views", "user_results") else json.dumps(cases, indent=1)) + "\n"
+    return (compact if name in ("run_views", "model_choices", "user_results") else json.dumps(cases, indent=1)) + "\n"
 
 
 @cache
@@ -87,6 +88,7 @@ def all_vectors() -> dict[str, object]:
         "speed": {"products": base64.b64encode(products_model()).decode()},
         "page_rules": page_rule_cases(),
         "coefficients": coefficient_cases(),
+        "model_choices": choice_cases(),
         "run_views": view_cases(),
         "tasks": task_cases(),
         "local_steps": local_step_cases(),

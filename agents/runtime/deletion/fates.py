@@ -8,7 +8,9 @@ from collections.abc import Iterable
 from fedbus.agents.core.schemas.events import (
     MasksSummed,
     ModelEvaluated,
+    ModelPublished,
     OpenRunsCheckpoint,
+    RoundPlanned,
     RunDeleted,
     RunFinished,
     SiteWithdrawn,
@@ -72,6 +74,17 @@ class Fates:
         if described_site(data) in sites or self._pools_only(sites, data):
             return Fate.ERASED
         return Fate.RELEASED if run in self._without_updates and isinstance(data, _PARTS_OF_A_MODEL) else Fate.KEPT
+
+    def released_by(self, data: Payload) -> list[str]:
+        """Return the server state that a kept event loses. With class sums, it contains the updates themselves."""
+        if data.run not in self._without_updates:
+            return []
+        match data:
+            case ModelPublished() if data.head and data.server_state:
+                return [data.server_state.sha256]
+            case RoundPlanned() if data.sums and data.server_state:
+                return [data.server_state.sha256]
+        return []
 
     def _pools_only(self, sites: set[str], data: Payload) -> bool:
         """Return whether an event has a pooled score of no other sites. Each evaluation repeats that of round 0."""

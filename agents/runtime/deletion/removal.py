@@ -135,4 +135,5 @@ async def _is_replicated(bus: Bus) -> bool:
 
 async def _eraser(bus: Bus, reason: str, progress: Progress) -> Eraser:
     removals = await events_so_far(bus, "*", SiteWithdrawn, RunDeleted)
-    return Eraser(bus.objects, Fates(stored.event.data for stored in removals).of, reason, progress)
+    fates = Fates(stored.event.data for stored in removals)
+    return Eraser(bus.objects, fates.of, reason, progress, fates.released_by)

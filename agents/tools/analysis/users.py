@@ -91,6 +91,8 @@ async def measure_users(
     config = users.started.config
     if alone and config.fit:
         raise NoUserResultsError("only the sites of a fit have models alone", hint="omit --alone")
+    if alone and config.has_class_sums:
+        raise NoUserResultsError("users who send class sums train no models alone", hint="omit --alone")
     if alone and not contents_of(users.started).user_figures:
         raise NoUserResultsError(
             "a protected run hides on which examples its users trained, so fedbus cannot repeat their training",

@@ -59,7 +59,10 @@ from fedbus.bus.schemas.values import Ref
 
 D = TypeVar("D", bound=BaseModel)
 _FACTS: dict[type[Payload], tuple[tuple[str, Callable[[Any], object], str], ...]] = {
-    RoundPlanned: (("server_state", state_digest, "the planned server state is not that of the previous round"),),
+    RoundPlanned: (
+        ("server_state", state_digest, "the planned server state is not that of the previous round"),
+        ("removal", lambda plan: plan.without, "the round takes out other answers than were requested"),
+    ),
     TaskAssigned: (
         (
             "labels",
@@ -97,6 +100,7 @@ _FACTS: dict[type[Payload], tuple[tuple[str, Callable[[Any], object], str], ...]
             "the model is {recorded}, but its accepted updates give {replayed}",
         ),
         ("server_state", state_digest, "the server state is {recorded}, but its accepted updates give {replayed}"),
+        ("answers", lambda model: model.head, "the model claims {recorded}, but its class sums give {replayed}"),
         ("privacy", lambda model: model.privacy, "the run reports {recorded}, but its unmasked sum gives {replayed}"),
     ),
     ModelEvaluated: (("evaluation", lambda scores: scores.model, "the evaluated model is not the round's model"),),

@@ -24,6 +24,7 @@ from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.strategies.registry import create_strategy
@@ -39,6 +40,7 @@ from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import some_of
 
 Model = NDArray[np.float32]
@@ -98,6 +100,11 @@ class OtherAggregation:
             if given:
                 protection_of(config).require_single_updates(wanted)
         name = config.strategy if self.strategy is None else self.strategy
+        if (name == CLASS_SUMS) != config.has_class_sums:
+            raise SettingsConflictError(
+                f"clients send other updates with {name} than with {config.strategy}: the recorded ones do not fit",
+                hint="start or simulate a run with the other strategy",
+            )
         kept = config.strategy_settings if name == config.strategy else {}
         strategy = create_strategy(name, {**kept, **self.settings})
         changes: dict[str, Any] = {"strategy": name, "strategy_settings": strategy.model_dump()}
@@ -195,13 +202,17 @@ def aggregate_again(
     is_same_strategy = changed.config.strategy == started.config.strategy
     run = RunAggregation(changed)
     first, newest, state = first_kept_round(started, events), "", None
+    other_sums: dict[Ref | None, bytes] = {}
+    """The class sums that stand in for each recorded server state. Going back continues from an earlier one."""
     for stored in events:
         data = stored.event.data
         if isinstance(data, ModelPublished) and data.round in run.rounds and data.round >= first:
             aggregation = run.rounds[data.round]
             run.drop(data.round)
             plan = aggregation.required_plan()
-            if not newest and is_same_strategy and plan.server_state is not None:
+            if started.config.has_class_sums and plan.server_state is not None:
+                state = other_sums.get(plan.server_state) or find_object(objects, plan.server_state)
+            elif not newest and is_same_strategy and plan.server_state is not None:
                 state = find_object(objects, plan.server_state)
             elif plan.base_model.sha256 != newest:
                 # The operator chose another base model, which the server state does not fit.
@@ -209,6 +220,8 @@ def aggregate_again(
             aggregated = AggregatedRound(data, aggregation, objects, state)
             yield aggregated
             newest, state = data.model.sha256, aggregated.server_state
+            if started.config.has_class_sums:
+                other_sums[data.server_state] = aggregated.server_state
             aggregation.release()
         for aggregation, event in run.deliveries(stored):
             if _senders(started, event.event.data).isdisjoint(without):

@@ -397,9 +397,9 @@ class AggregatorReplay:
         if aggregation.state.closed is None:
             compare("the model", data.model.sha256, None)
             return None
-        # The privacy contains the users' reports, which follow only from the unmasked sum.
+        # The privacy contains the users' reports, which follow only from the unmasked sum. So do a head's counts.
         expected = aggregation.published(data.model, data.server_state, data.negative_variances, data.fit)
-        expected = expected.model_copy(update={"privacy": data.privacy})
+        expected = expected.model_copy(update={"privacy": data.privacy, "head": data.head})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
         compare("the event", data, expected.model_copy(update={"inputs_digest": data.inputs_digest}))
         is_dropped = aggregation.state.failed is not None and aggregation.state.failed.code == "went_back"
@@ -411,6 +411,7 @@ class AggregatorReplay:
             compare("the model", data.model.sha256, made.model.sha256)
             compare("the server state", state_digest(data), state_digest(made))
             compare("the privacy", data.privacy, made.privacy)
+            compare("the counts of answers", data.head, made.head)
             compare("the negative variances", data.negative_variances, made.negative_variances)
             if not without_waiting(self._driver.agrees_with(data.fit, made.fit)):
                 compare("the result of the fit", data.fit, "other estimates, or another number of sums")
