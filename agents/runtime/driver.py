@@ -241,7 +241,9 @@ class Driver(ABC):
                 state = None if made.server_state is None else await self.store_array(made.server_state, DEFAULT_TYPE)
         fit = await self._store_progress(made.solved) if made and made.solved else None
         self.reached("aggregator.state_put")
-        return aggregation.published(model, state, made.negative_variances if made else 0, fit)
+        if made is None:
+            return aggregation.published(model, state)
+        return aggregation.published(model, state, made.negative_variances, fit, made.head)
 
     async def _store_progress(self, solved: Solved) -> FitProgress:
         result = await self.store_result(solved.result) if solved.result else None

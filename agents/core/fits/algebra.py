@@ -81,12 +81,17 @@ def _sliced(matrix: Floats) -> tuple[list[Floats], Floats]:
 
 def inverse(matrix: Floats) -> Floats:
     """Return the inverse of a symmetric matrix. Raise SingularError unless it is positive definite."""
-    factor = _inverse_factor(matrix, _SMALLEST_PIVOT * np.abs(matrix.diagonal()), 0)
+    factor = inverse_factor(matrix)
     return product(factor.T, factor)
 
 
+def inverse_factor(matrix: Floats) -> Floats:
+    """Return the inverse of the lower Cholesky factor. Raise SingularError unless the matrix is positive definite."""
+    return _inverse_factor(matrix, _SMALLEST_PIVOT * np.abs(matrix.diagonal()), 0)
+
+
 def _inverse_factor(matrix: Floats, smallest_pivots: Floats, offset: int) -> Floats:
-    """Return the inverse of the lower Cholesky factor. ``offset`` is the matrix's first column in the whole one."""
+    """Do the work of ``inverse_factor``. ``offset`` is the matrix's first column in the whole one."""
     if len(matrix) <= _SMALL_SIZE:
         return _eliminated(matrix, smallest_pivots, offset)
     half = len(matrix) // 2

@@ -19,6 +19,7 @@ from typing import Literal, NamedTuple, Protocol, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.learning.encodings import encode_state, encode_update
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.interfaces import Batch, Engine, Predictor, Tensor
@@ -134,6 +135,8 @@ def run_task(
 ) -> TaskResult:
     """Predict all examples, then train on the selected ones for the task's epochs.
 
+    A task that asks for class sums returns them, and trains nothing.
+
     The features of an example are the inputs of the trainable layers. Those that take long are computed only once, for
     the prediction and all epochs.
 
@@ -153,6 +156,10 @@ def run_task(
     (predicted,) = predict_tasks([inputs], task_type, engine)
     count, predicted_at = len(inputs.examples), clock()
     progress(TaskProgress("predict", count, predicted.mismatched))
+    if inputs.spec.sums:
+        sums = _class_sums(inputs, predicted, engine)
+        metrics = _metrics(inputs, predicted, [], len(predicted.chosen), predicted_at - started, clock() - predicted_at)
+        return TaskResult(NO_DELTA, metrics, sums=sums)
     trainer = method.trainer(engine)
     losses: list[float] = []
     trained = 0
@@ -172,6 +179,18 @@ def run_task(
         state = method.train_personal_model(engine, steps)
     metrics = _metrics(inputs, predicted, losses, trained, predicted_at - started, train_s)
     return TaskResult(delta, metrics, state)
+
+
+def _class_sums(inputs: TaskInputs, predicted: Predicted, engine: Predictor) -> NDArray[np.int64]:
+    """Return the class sums of the labelled examples. Raise TaskInputError if the task asks for other sums."""
+    features = predicted.features.at(np.array(predicted.chosen, np.int64))
+    labels = np.array([inputs.task.labels[at] for at in predicted.chosen], np.int64)
+    classes = engine.predict(predicted.features.at(slice(1))).shape[-1]
+    shape = HeadShape(classes, features.shape[-1])
+    with_gram = inputs.spec.sums == shape.sums(with_gram=True)
+    if features.ndim != 2 or inputs.spec.sums != shape.sums(with_gram=with_gram):
+        raise TaskInputError(f"the task asks for {inputs.spec.sums} sums, which do not fit the model's head")
+    return ClassSums.of(features, labels, classes, with_gram=with_gram).integers()
 
 
 def encode_upload(result: TaskResult, encoding: str) -> bytes:

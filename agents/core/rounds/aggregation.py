@@ -14,7 +14,7 @@ from itertools import islice
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
 from fedbus.agents.core.rounds.attacks.forging import under_attack
-from fedbus.agents.core.rounds.fit_sum import FitSum
+from fedbus.agents.core.rounds.integer_sum import IntegerSum
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.running_statistics import averaging_statistics
@@ -28,6 +28,7 @@ from fedbus.agents.core.rounds.settings import rejects_outliers
 from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, code_of
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
+from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundPlanned, RunStarted, UpdateRejected
 from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
@@ -222,8 +223,8 @@ class RoundAggregation:
         """
         name, number = self._config.strategy, round_since_origin(self._started, self.state.round)
         try:
-            if isinstance(self.sum, FitSum):
-                return self.sum.solve(parent, sums)
+            if isinstance(self.sum, IntegerSum):
+                return self.sum.solve(parent, before, sums)
             accumulator = self.sum.finish(sums)
             return server_update(
                 self._strategy,
@@ -244,7 +245,12 @@ class RoundAggregation:
             raise
 
     def published(
-        self, model: Ref, server_state: Ref | None, negative_variances: int = 0, fit: FitProgress | None = None
+        self,
+        model: Ref,
+        server_state: Ref | None,
+        negative_variances: int = 0,
+        fit: FitProgress | None = None,
+        head: HeadCounts | None = None,
     ) -> ModelPublished:
         """Return the event that publishes ``model`` as the result of this round."""
         state = self.state
@@ -263,6 +269,7 @@ class RoundAggregation:
             privacy=self.sum.privacy,
             negative_variances=negative_variances,
             fit=fit,
+            head=head,
         )
 
     @property

@@ -94,6 +94,28 @@ class Budget:
         return False
 
 
+class OneTaskBudget(Budget):
+    """Gives each user a single task, so that no example is twice in the class sums of a run."""
+
+    is_unlimited = False
+
+    def __init__(self, started: RunStarted, assigned: UsersOfRound) -> None:
+        super().__init__(started)
+        self._assigned = assigned
+
+    def _waiting(self, users: Iterable[str], number: int) -> list[str]:
+        done = {user for earlier in range(1, number) for user in self._assigned(earlier)}
+        return [user for user in users if user not in done]
+
+    def select(self, users: Sequence[str], count: int, generator: np.random.Generator, number: int) -> tuple[str, ...]:
+        """Return at most ``count`` random users who have had no task, in their order."""
+        return super().select(self._waiting(users, number), count, generator, number)
+
+    def reason_to_end(self, number: int, users: Iterable[str], busy: UsersOfRound) -> str:
+        """Return the reason of ``run.finished`` once all users have had their task, or else an empty text."""
+        return "" if self._waiting(users, number) else "all users have sent their class sums"
+
+
 class PrivacyBudget(Budget):
     """Counts the tasks of each user. A task spends budget even if its update comes too late to count.
 

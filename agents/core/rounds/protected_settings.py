@@ -89,7 +89,19 @@ def fewest_users(config: RunConfig) -> int:
     return config.protection.min_users if config.protection else 1
 
 
+def with_one_participation(config: RunConfig) -> RunConfig:
+    """Return the config in which the helpers of a protected run count each user only once."""
+    if config.protection is None:
+        return config
+    return config.model_copy(update={"protection": config.protection.model_copy(update={"max_participations": 1})})
+
+
 def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+    if config.has_class_sums and (spec.noise != 0 or spec.adaptive_clipping):
+        yield (
+            "class sums cannot have noise or clipping: noise would drown the few answers of a round",
+            "use `masked`, or another strategy",
+        )
     if config.fit is None:
         return
     if spec.noise != 0 or spec.adaptive_clipping:
@@ -160,7 +172,10 @@ def _impossible_numbers(config: RunConfig, spec: ProtectionSpec) -> Iterator[Con
             f"`protection.epsilon={spec.epsilon:g}`",
             "omit `protection.noise`",
         )
-    if config.visitors and (terms.noise < DEFAULT_NOISE or terms.min_users < DEFAULT_MIN_USERS):
+    if config.visitors and config.has_class_sums:
+        if terms.min_users < DEFAULT_MIN_USERS:
+            yield f"browsers mask only for sums of at least {DEFAULT_MIN_USERS} visitors", "omit `protection.min_users`"
+    elif config.visitors and (terms.noise < DEFAULT_NOISE or terms.min_users < DEFAULT_MIN_USERS):
         yield (
             f"browsers train own examples only with a noise of at least {DEFAULT_NOISE}, and for sums of at least "
             f"{DEFAULT_MIN_USERS} visitors",

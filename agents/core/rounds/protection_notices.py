@@ -104,11 +104,12 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     helpers = f"{'helper' if len(terms.helpers) == 1 else 'helpers'} {', '.join(terms.helpers)}"
     norm = f"{config.clip_norm:g}{' at first' if config.protection and config.protection.adaptive_clipping else ''}"
     if config.sites:
-        weights = "Sites weigh by their rows" if config.fit else "All sites weigh the same"
+        noun = "rows" if config.fit else "examples"
+        weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
         yield Notice(f"{weights}. Their scores, summaries and numbers of examples are not masked.")
-    if config.sites or config.fit:
+    if config.sites or config.sends_sums:
         owners = "sites" if config.sites else "users"
-        if terms.epsilon is None and config.clip_norm == MAX_CLIP_NORM:
+        if terms.epsilon is None and (config.sends_sums or config.clip_norm == MAX_CLIP_NORM):
             sums = f"Masked run: the server gets only sums of at least {terms.min_users} {owners} ({helpers})."
             yield Notice(sums if config.row_epsilon else f"{sums} They have no noise, and can still reveal examples.")
             return

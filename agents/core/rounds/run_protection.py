@@ -12,7 +12,8 @@ from typing import TypeVar
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.fit_sum import FitSum, MaskedFitSum
-from fedbus.agents.core.rounds.privacy_budget import Budget, PrivacyBudget, UsersOfRound, VisitorBudget
+from fedbus.agents.core.rounds.head_sum import MaskedHeadSum, PlainHeadSum
+from fedbus.agents.core.rounds.privacy_budget import Budget, OneTaskBudget, PrivacyBudget, UsersOfRound, VisitorBudget
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.unmasking import MaskedRoundSum
 from fedbus.agents.core.rounds.update_checks import (
@@ -136,7 +137,7 @@ class _Masked(Protection):
 class _PlainFit(Protection):
     """The rules of a fit without masks. Sums have no norm, and any integer is a possible one."""
 
-    new_sum = FitSum
+    new_sum: type[RoundSum] = FitSum
 
     def check_values(self, data: Buffer | None, size: int, expected: Expected) -> None:
         check_size(size, expected, limit=size)
@@ -146,7 +147,22 @@ class _MaskedFit(_Masked):
     """The rules of a fit with masks."""
 
     has_reports = False
-    new_sum = MaskedFitSum
+    new_sum: type[RoundSum] = MaskedFitSum
+
+
+class _PlainHead(_PlainFit):
+    """The rules of class sums without masks."""
+
+    new_sum = PlainHeadSum
+
+    def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
+        return Budget(started) if started.config.has_real_users else OneTaskBudget(started, assigned)
+
+
+class _MaskedHead(_MaskedFit):
+    """The rules of class sums with masks. The setting ``max_participations`` gives each simulated user one task."""
+
+    new_sum = MaskedHeadSum
 
 
 _PLAIN_PROTECTION = Protection()
@@ -156,6 +172,8 @@ STRICTEST_PROTECTION: Protection = _Masked(helpers=())
 
 def protection_of(config: RunConfig) -> Protection:
     """Return the rules of a run with these settings. They keep no state."""
+    if config.has_class_sums:
+        return _PlainHead() if config.protection is None else _MaskedHead(config.protection.helpers)
     if config.fit:
         return _PlainFit() if config.protection is None else _MaskedFit(config.protection.helpers)
     return _PLAIN_PROTECTION if config.protection is None else _Masked(config.protection.helpers)

@@ -18,6 +18,7 @@ from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.learning.limits import round_limit
 from fedbus.agents.core.rounds.running_statistics import settle_statistics
 from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
+from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.strategies.registry import AnyStrategy
 from fedbus.agents.core.strategies.strategy import (
@@ -105,13 +106,14 @@ def in_memory(count: int) -> NDArray[np.float32]:
 class AggregatedModel:
     """A new model, and the server state: the vectors of the strategy concatenated, or None if it has none.
 
-    ``solved`` is set in a fit, whose ``model`` is only a view of its bytes.
+    ``solved`` is set in a fit, whose ``model`` is only a view of its bytes. ``head`` is set with class sums.
     """
 
     model: NDArray[np.float32]
     server_state: NDArray[np.float32] | None
     negative_variances: int = 0
     solved: Solved | None = None
+    head: HeadCounts | None = None
 
 
 def server_update(

@@ -12,10 +12,12 @@ from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of
 from fedbus.agents.core.learning.task_types import check_task_type, traits_of
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
+from fedbus.agents.core.rounds.class_sum_settings import class_sum_conflicts, head_shape
 from fedbus.agents.core.rounds.fit_settings import fit_conflicts
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
 from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.run_config import (
@@ -58,7 +60,12 @@ def check_settings(config: RunConfig) -> None:
     is_scored_by_fit = config.kind == SURVIVAL and config.fit
     if not (is_scored_by_code or is_scored_by_fit):
         check_task_type(config.kind)
-    for reason, hint in (*fit_conflicts(config), *visitor_conflicts(config), *site_conflicts(config)):
+    for reason, hint in (
+        *fit_conflicts(config),
+        *class_sum_conflicts(config),
+        *visitor_conflicts(config),
+        *site_conflicts(config),
+    ):
         raise SettingsConflictError(reason, hint=hint)
     check_protection(config)
     if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(config.round_updates):
@@ -214,7 +221,7 @@ def _check_asynchronous(config: RunConfig, spec: AsynchronousSpec) -> None:
 
 def is_defended(config: RunConfig) -> bool:
     """Return whether a run limits the influence of one client, with a norm or with a built-in strategy."""
-    if config.max_update_norm or config.clip_norm:
+    if config.max_update_norm or config.clip_norm or config.has_class_sums:
         return True
     strategy = built_in().get(config.strategy)
     return bool(strategy and (issubclass(strategy, StoringStrategy) or (strategy.CLIPS and config.clip_to_median)))
@@ -226,7 +233,7 @@ def rejects_outliers(config: RunConfig) -> bool:
     This guards against a broken client among many similar ones. The honest updates of a few sites can differ by any
     factor. The same holds for own code, because its parameters have no known scale.
     """
-    if config.sites or config.code_digest or config.fit:
+    if config.sites or config.code_digest or config.sends_sums:
         return False
     # An experiment with an attack measures only the defences that its operator chose.
     return config.attack is None and not is_defended(config)
@@ -239,7 +246,7 @@ def uses_methods(config: RunConfig) -> bool:
 
 def depends_on_model(config: RunConfig) -> bool:
     """Return whether ``check_methods`` can refuse a run with these settings."""
-    return config.has_graph and (config.strategy in (FEDNOVA, Whitened.NAME) or uses_methods(config))
+    return config.has_graph and (config.strategy in (CLASS_SUMS, FEDNOVA, Whitened.NAME) or uses_methods(config))
 
 
 def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
@@ -263,6 +270,8 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
             hint=f"build one: fedbus artifacts build --data {data} --optimizer sgd -o DIR. Then pass "
             "`sources.artifacts=DIR`",
         )
+    if config.has_class_sums:
+        head_shape(config, manifest)
     if config.strategy == Whitened.NAME:
         _check_head(Whitened.model_validate(config.strategy_settings), manifest)
     if training.corrections == "fast" and VIT_PREFIX not in manifest.files:

@@ -24,7 +24,6 @@ class Removal(Frozen):
     visitors: Annotated[tuple[Name, ...], Field(max_length=MAX_REMOVED)] = optional(
         (), "the clients whose answers so far no longer count; masks hide these parts"
     )
-    after: RoundNumber | None = optional(None, "the answers of all later rounds no longer count")
 
 
 class HeadCounts(Frozen):
@@ -36,3 +35,10 @@ class HeadCounts(Frozen):
         description="further answers that are left out, because the trusted examples contradict them"
     )
     first_removable: RoundNumber = Field(description="answers can be taken out from this round on")
+
+
+class FirstHead(HeadCounts):
+    """The base model of a run with class sums."""
+
+    classes: Count = Field(description="number of the head's outputs")
+    features: Count = Field(description="number of its inputs")

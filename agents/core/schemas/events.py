@@ -14,7 +14,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 from pydantic import AwareDatetime, Field, model_validator
 
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
-from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
+from fedbus.agents.core.schemas.class_sums import FirstHead, HeadCounts, Removal
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitProgress, RowsDescription
@@ -147,7 +147,7 @@ class RunStarted(Payload):
     )
     findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
     fit: FitProgress | None = optional(None, "only in fits and with class sums: what round 1 needs")
-    head: HeadCounts | None = optional(None, "only with class sums: what the base model rests on")
+    head: FirstHead | None = optional(None, "only with class sums: what the base model rests on")
     server_state: Ref | None = optional(None, "only with class sums: those of the class names and trusted examples")
     by: Person = optional("", "only in live runs at sites: who started the run; empty if unknown")
     owner: Name | None = optional(None, "the researcher whose tokens open the run, if a researcher started it")

@@ -16,8 +16,8 @@ SUMS = "sums"
 """Encoding of the updates of a fit without masks."""
 MAX_COEFFICIENTS = 1_000
 """Most coefficients of a fit. An update grows with their square, and has 4 MB at this limit."""
-MAX_SUMS = 1_000_000
-"""Most integers in an update. The largest Hessian takes half of them, and the description of the rows less."""
+MAX_SUMS = 4_000_000
+"""Most integers in an update, which then has 32 MB. The Gram matrix of BERT-base's features takes two thirds."""
 MAX_FIT_CLASSES = 50
 """Most classes of a fit. An owner multiplies two matrices for each pair of classes."""
 MAX_STEPS = 10

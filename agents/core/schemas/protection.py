@@ -23,6 +23,8 @@ DEFAULT_MIN_USERS, DEFAULT_NOISE, DEFAULT_CLIP_NORM, DEFAULT_DELTA = 10, 0.5, 0.
 """Defaults of a protected run. Stored runs depend on them, so they must not change.
 
 The norm is rather small: one that is too small slows learning down, and the noise of one that is too large ruins it."""
+FEWEST_MASKED_SITES = 3
+"""Default of ``masked``. With two sites, each could subtract its own update from the sum."""
 MIN_CLIP_NORM, MAX_CLIP_NORM = 1e-3, 2.0**16
 """Limits of the norm to which clients clip. Below, rounding would exceed its share of the noise."""
 MAX_NOISE = 10_000.0

@@ -444,7 +444,8 @@ class RunConfig(Frozen):
     )
     strategy: str = setting(
         "fedavg",
-        "Aggregation strategy, which combines updates into a model. fedavg averages them.",
+        "Aggregation strategy, which combines updates into a model. fedavg averages them. For new classes "
+        "of texts or photos, class-sums learns much faster.",
         metavar="NAME|MODULE:CLASS",
         max_length=128,
         group="Aggregation",

@@ -86,6 +86,9 @@ class RunDataset(Frozen):
         None, "schema of the table from which the vectors were made; needed to use the model on new rows"
     )
     examples: ExampleSchema | None = optional(None, "only for real users with photos or texts: how they encode them")
+    trusted: Annotated[Ref | None, BULK] = optional(
+        None, "only with class sums: the operator's examples from which the head starts, stored like the held-out ones"
+    )
     findings: Findings = optional((), "sentences on what in the data makes a run's figures doubtful, worst first")
     backdoor: int | None = optional(
         None,

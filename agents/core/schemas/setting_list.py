@@ -92,6 +92,11 @@ class SourcesSpec(Frozen):
         group="Visitors",
         why_no_form=NO_FORM,
     )
+    trusted: Path | None = _file(
+        "With visitors and class sums: a few labelled texts or photos of each class. The model starts from them, and "
+        "leaves out answers that they contradict.",
+        "Visitors",
+    )
 
 
 class _RunWithSources(RunConfig, defer_build=True):
@@ -101,7 +106,7 @@ class _RunWithSources(RunConfig, defer_build=True):
     masked: bool = setting(
         False,
         "Sites mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3 "
-        "with the largest --max-update-norm.",
+        "with the largest --max-update-norm. With class sums, it also works for 10 or more visitors.",
         group="Sites",
         why_no_form="it is short for other settings",
     )

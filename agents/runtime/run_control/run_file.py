@@ -16,10 +16,11 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import augmentation_for, default_augmentation
+from fedbus.agents.core.rounds.class_sum_settings import with_one_pass
 from fedbus.agents.core.rounds.protected_settings import with_changed_protection
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
+from fedbus.agents.core.schemas.protection import DEFAULT_MIN_USERS, FEWEST_MASKED_SITES, MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import (
     LabellingSpec,
     RunConfig,
@@ -126,6 +127,11 @@ def resolve_settings(content: Settings, folder: Path, where: str = "settings") -
         is_elsewhere = sources.sites or content.get("sites") or content.get("visitors")
         only_sample = objects is None and not is_elsewhere and is_sample(sources.users)
         config = with_defaults(RunConfig.model_validate(content), sample=only_sample)
+        if config.has_class_sums:
+            config, note = (
+                with_one_pass(config),
+                "class sums count each example once, so no setting of training applies",
+            )
         labelling = with_absolute_model(config.labelling, folder)
         config = config.model_copy(update={"labelling": labelling})
         return PreparedRun(config, sources if objects is None else RunObjects.model_validate(objects), note)
@@ -238,7 +244,8 @@ def _with_masks(settings: dict[str, Any]) -> dict[str, Any]:
             "`masked` is protection without noise",
             hint="for noise, use `protection.enabled` instead, or add `row_epsilon` to a fit",
         )
-    protection = {"noise": 0.0, "epsilon": None, "min_users": 3, **given}
+    fewest = DEFAULT_MIN_USERS if "visitors" in settings else FEWEST_MASKED_SITES
+    protection = {"noise": 0.0, "epsilon": None, "min_users": fewest, **given}
     return {"max_update_norm": MAX_CLIP_NORM, **settings, "protection": protection}
 
 

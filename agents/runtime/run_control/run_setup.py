@@ -36,6 +36,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema
 from fedbus.agents.runtime.run_control.fit_start import write_fit
+from fedbus.agents.runtime.run_control.head_start import with_first_head
 from fedbus.agents.runtime.run_control.run_sources import (
     AnySources,
     DataForModel,
@@ -60,7 +61,7 @@ from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.tokens import holder_of
 from fedbus.bus.schemas.values import Ref
-from fedbus.data.dataset import load_dataset
+from fedbus.data.dataset import Dataset, load_dataset
 from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples, encode_examples
 
 T = TypeVar("T")
@@ -131,14 +132,19 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
     check_protected_start(config, manifest.trainable_count)
     if isinstance(manifest, ArtifactManifest):
         check_methods(config, manifest)
-    held_out = None
-    if (it := sources.held_out) is not None:
-        held_out = await bus.objects.put(encode_examples(it.examples, it.labels), media_type=MEDIA_TYPE)
+    held_out = await _put_labelled(bus, sources.held_out)
+    trusted = await _put_labelled(bus, sources.trusted)
     dataset = await put_document(
-        bus.objects, RunDataset(users=_real_users(config), held_out=held_out, **sources.fields)
+        bus.objects, RunDataset(users=_real_users(config), held_out=held_out, trusted=trusted, **sources.fields)
     )
     artifacts = await put_artifacts(bus, manifest, sources.artifacts)
     return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, partition=None)
+
+
+async def _put_labelled(bus: EventBus, dataset: Dataset | None) -> Ref | None:
+    if dataset is None:
+        return None
+    return await bus.objects.put(encode_examples(dataset.examples, dataset.labels), media_type=MEDIA_TYPE)
 
 
 async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -> StoredSources:
@@ -288,6 +294,8 @@ async def publish_start(
         fit=await _first_sums(bus, config, sources) if config.fit else None,
         **await _prepare_attack(bus, config, sources.dataset),
     )
+    if config.has_class_sums:
+        started = await with_first_head(bus.objects, started)
     await bus.publish(started)
     return started
 
@@ -331,7 +339,7 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
             *(UserShard(user=name, shard=shard) for name, shard in zip(names, shards, strict=True)),
             *read.at_sites,
         ),
-        held_out=await bus.objects.put(encode_examples(held_out.examples, held_out.labels), media_type=MEDIA_TYPE),
+        held_out=await _put_labelled(bus, held_out),
         truth=await bus.objects.put(json.dumps(truth).encode(), media_type=JSON_TYPE),
         partition=partition,
         scaling=users.manifest.scaling,

@@ -99,6 +99,7 @@ class SiteSources:
         fields: the fields of ``RunDataset`` that tell sites how to read their data.
         code, python: own code and its interpreter, with which a simulation trains. Neither is stored.
         held_out: examples on which the server measures the models of visitors.
+        trusted: the operator's examples, from which a head of class sums starts.
     """
 
     artifacts: Path
@@ -107,6 +108,7 @@ class SiteSources:
     code: str | None = None
     python: Path | None = None
     held_out: Dataset | None = None
+    trusted: Dataset | None = None
 
 
 AnySources = RunSources | RunObjects | DataForModel | SiteSources

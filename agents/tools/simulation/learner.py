@@ -322,8 +322,8 @@ class ManyUsersLearner(EngineLearner):
         return "onnxruntime native, users together"
 
     def at_once(self, spec: TaskSpec) -> int:
-        """Return how many users it trains in one call. It is 1 for a large model, and for personal models."""
-        if spec.has_personal_models:
+        """Return how many users it trains in one call. It is 1 for a large model, personal models and sums."""
+        if spec.has_personal_models or spec.sums:
             return 1
         return self._many_users_engine.most_users(spec.batch_size or 1 + spec.augmentations)
 
@@ -337,7 +337,7 @@ class ManyUsersLearner(EngineLearner):
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""
         size = self.at_once(shared.spec)
-        if shared.spec.has_personal_models:
+        if shared.spec.has_personal_models or shared.spec.sums:
             yield from super().train(tasks, shared)
             return
         for start in range(0, len(tasks), size):

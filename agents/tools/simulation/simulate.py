@@ -149,6 +149,8 @@ def simulate(
         raise SimulationRefusedError("own code replaces the engine", hint="omit together, engine, device and train")
     if config.fit and options.train:
         raise SimulationRefusedError(f"the {config.fit} model comes from sums", hint="omit train, or the model")
+    if config.has_class_sums and (options.train or device):
+        raise SimulationRefusedError("class sums train nothing", hint="omit train, engine and device")
     if config.code_digest and not (code or config.sites):
         raise SimulationRefusedError("the settings have the digest of own code, but no file", hint="add `sources.code`")
     if device and options.train is not None:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.rounds.visitor_settings import with_places
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.setting_list import SITE_SOURCES, Settings, all_settings, nested, tables_merged
 from fedbus.agents.core.strategies.registry import create_strategy
@@ -94,6 +95,8 @@ class RunPreparer:
         has_visitors = request.is_live and "visitors" in request.settings
         if "classes" in request.settings.get("sources", {}) and "visitors" not in request.settings:
             raise WrongUsageError("`sources.classes` needs `visitors.places`; the data of other runs name the classes")
+        if request.source("trusted") and not (has_visitors and request.settings.get("strategy") == CLASS_SUMS):
+            raise WrongUsageError(f"`sources.trusted` needs `visitors.places` and `strategy={CLASS_SUMS}`")
         if request.knows_sites or has_visitors:
             request = replace(request, settings=convert_counts(with_places(request.settings)))
             if "objects" in request.settings:

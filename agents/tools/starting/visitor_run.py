@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from fedbus.agents.core.rounds.class_sum_settings import OPTION
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.setting_list import all_settings, nested, tables_merged
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
@@ -26,12 +28,15 @@ from fedbus.data.class_names import read_class_names
 from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.schema import schema_file
+from fedbus.data.wording import some_of
 
 DEFAULTS = {"rounds": NO_LAST_ROUND, "training": {"learning_rate_decay": 1.0}}
 """A late visitor teaches as much as an early one."""
 CLIPPING = {"clip_to_median": 1.0, "max_update_norm": 0.5, "over_norm": "clip"}
 """Defaults of a plain run. A visitor who only confirms sends zeros, so a hostile update can be the median of the rest.
 The fixed norm is therefore about that of one correction."""
+MAX_TRUSTED = 2_000
+"""Most trusted examples. The command computes their features before the run starts."""
 _OTHER_SOURCES = ("data", "partition", "sites", "code", "initial", "python")
 
 
@@ -49,9 +54,18 @@ def prepare_for_visitors(request: RunRequest, folder: Path, listener: Preparatio
     if not isinstance(table := request.settings["visitors"], Mapping) or "places" not in table:
         raise WrongUsageError("a run with visitors needs their number in a round, such as `visitors.places=5`")
     held_out, like = request.source("held_out"), request.source("like")
-    if held_out and not held_out.exists():
-        raise WrongUsageError(f"`sources.held_out={held_out}` does not exist", hint="name labelled examples")
-    settings = tables_merged(DEFAULTS | ({} if request.settings.get("protection") else CLIPPING), request.settings)
+    for name in ("held_out", "trusted"):
+        if (file := request.source(name)) and not file.exists():
+            raise WrongUsageError(f"`sources.{name}={file}` does not exist", hint="name labelled examples")
+    has_class_sums = request.settings.get("strategy") == CLASS_SUMS
+    if has_class_sums and not request.settings.get("sources", {}).keys() & {"classes", "like", "artifacts"}:
+        raise WrongUsageError(
+            f"{OPTION} learns new classes, and would discard a model's own head",
+            hint="add an encoder and your classes, such as `sources.model=sentence-transformers/all-MiniLM-L6-v2` "
+            "`sources.classes=praise,complaint`",
+        )
+    needs_clipping = not (has_class_sums or request.settings.get("protection"))
+    settings = tables_merged(DEFAULTS | (CLIPPING if needs_clipping else {}), request.settings)
     settings = tables_merged(settings, {"visitors": {"has_held_out": bool(held_out)}})
     # Find wrong settings before the slow work. Training and strategy depend on the model.
     resolve_choices({**settings, "training": {}, "strategy_settings": {}}, request.folder, request.origin)
@@ -66,17 +80,38 @@ def prepare_for_visitors(request: RunRequest, folder: Path, listener: Preparatio
     run = resolve_choices(settings | {"sources": {"artifacts": artifacts}}, where=request.origin)
     sources = SiteSources(artifacts, manifest, dataset_fields(like) if like else {"classes": manifest.model.classes})
     if held_out is not None:
-        sources = replace(sources, held_out=_held_out(held_out, sources, folder, listener))
+        sources = replace(sources, held_out=_labelled(held_out, sources, folder / HELD_OUT, listener))
+    if trusted := request.source("trusted"):
+        sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", listener))
+        _check_trusted(sources, trusted, listener)
+    if "classes" in request.settings.get("sources", {}) and "strategy" not in request.settings:
+        listener.note(f"{OPTION} would learn new classes from far fewer answers")
     return replace(run, sources=sources)
 
 
-def _held_out(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:
+def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListener) -> None:
+    """Refuse too many trusted examples, and a class without any, whose answers the gate would all leave out."""
+    trusted, held_out = sources.trusted, sources.held_out
+    assert trusted is not None
+    if len(trusted) > MAX_TRUSTED:
+        raise DataMismatchError(
+            f"{path} has {len(trusted):,} examples, and a run trusts at most {MAX_TRUSTED:,}",
+            hint="five of each class are enough; pass the others as `sources.held_out`",
+        )
+    if missing := [name for index, name in enumerate(trusted.classes) if index not in trusted.labels]:
+        raise DataMismatchError(f"{path} has no example of {some_of(missing)}", hint="give about five of each class")
+    known = {example.tobytes() for example in trusted.examples}
+    if held_out is not None and any(example.tobytes() in known for example in held_out.examples):
+        listener.warn(f"warning: some held-out examples are also in {path}, so the scores will be too high")
+
+
+def _labelled(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:
     """Return labelled examples, encoded as visitors encode theirs."""
     table, scaling = sources.fields.get("table"), sources.fields.get("scaling")
     if is_raw(path):
-        preparation = Preparation(path, folder / HELD_OUT, model=sources.artifacts)
+        preparation = Preparation(path, folder, model=sources.artifacts)
         if table:
-            (like := folder / SCHEMA_NAME).write_bytes(schema_file(table, scaling).to_json())
+            (like := folder.parent / SCHEMA_NAME).write_bytes(schema_file(table, scaling).to_json())
             preparation = replace(preparation, model=None, like=like)
         with listener.reading(preparation) as progress:
             data = prepare_data(preparation, progress=progress)
@@ -86,7 +121,7 @@ def _held_out(path: Path, sources: SiteSources, folder: Path, listener: Preparat
     else:
         dataset = load_dataset(path)
     check_fit(load_manifest(sources.artifacts, verify=False), dataset, path)
-    check_labelled(dataset, path, range(len(dataset)), "evaluation needs")
+    check_labelled(dataset, path, range(len(dataset)), "the run needs")
     if dataset.manifest.scaling != scaling:
         raise DataMismatchError(
             f"{path} is standardised differently than the visitors' rows", hint="pass its schema as `sources.like`"

@@ -1,0 +1,144 @@
+"""Solve a linear discriminant analysis with shrinkage, and scale its scores to calibrated logits.
+
+The score of a class is the projection of an example onto the direction of that class, after both are centred and
+whitened by the scatter within the classes. The results have the same bits on every processor, so that a replay gives
+the recorded model. ``python -m benchmarks.heads`` measures the constants' effect on accuracy and calibration.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.algebra import applied, dot, inverse_factor, product, row_sums
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.learning.class_sums import ClassSums, lengths_of
+
+SHRINKAGE = 0.3
+"""Added to the diagonal of the scatter. It suits features of length 1, and does not grow with the examples."""
+_LOGITS_PER_DEVIATION = 1.5
+"""The logit of a score of one standard deviation. Normal scores would allow more, but real ones have heavy tails."""
+_EXAMPLES_FOR_HALF = 1.5
+"""With so many examples in a class, the logits are halved, because its mean is still uncertain."""
+_EXAMPLES_OF_A_NAME = 3
+"""A class's name lowers that uncertainty as much as so many examples."""
+_USUAL_VARIANCE, _USUAL_VARIANCE_WEIGHT = 0.01, 5
+"""The variance of scores before any can be measured, and the number of examples that this assumption is worth."""
+_FEWEST_FOR_MARGIN = 20
+"""Degrees of freedom from which the distance between the classes can be told from noise."""
+_SMALLEST_SCALE = 0.05
+"""Share of the usual scale that remains if the classes do not differ at all. It keeps the order of the scores."""
+_PRIOR_WEIGHT, _PRIOR_COUNT = 0.5, 5
+"""A logit gets this multiple of log(examples + count). The whole logarithm would favour frequent classes twice, because
+their directions are also more exact."""
+_LOG_DECIMALS = 3
+"""So few decimals hide the differences between processors in ``log``."""
+_TINY = 1e-9
+"""Less than this is rounding. A class without name and examples has no direction."""
+
+
+class _Directions(NamedTuple):
+    """The result of the analysis before its calibration.
+
+    Attributes:
+        weights: the whitened direction of each class, [classes, features].
+        distances: the whitened distance of each class from the centre.
+        absorbed: the degrees of freedom of the scatter that the whitening has fitted.
+    """
+
+    weights: Floats
+    distances: Floats
+    absorbed: float
+
+
+def solve_head(total: ClassSums, vectors: int, names: Floats | None) -> Floats:
+    """Return the weights [classes, features] that give logits for features of length 1. The head needs no biases.
+
+    Args:
+        total: the sums of all examples, with a Gram matrix.
+        vectors: the number of examples or means of examples in that matrix.
+        names: the features of the class names with length 1, if the encoder reads texts. Each counts as one example.
+
+    Raises:
+        SingularError: the Gram matrix does not belong to the sums.
+    """
+    assert total.gram is not None
+    counts = total.counts
+    means = total.by_class / np.maximum(counts, 1)[:, None]
+    centre = _centre(counts, means, names)
+    offsets = total.by_class - counts[:, None] * centre
+    if names is not None:
+        # Names differ from sentences in a common direction, so they are taken relative to their own centre.
+        offsets += names - _mean_row(names)
+    scatter = total.gram - product(means.T, total.by_class)
+    directions = _whitened(offsets, scatter)
+
+    freedom = vectors - int(np.count_nonzero(counts))
+    scale = _scale(directions, scatter, counts, means - centre, freedom, has_names=names is not None)
+    weights = scale * directions.weights
+    biases = _log_priors(counts) - applied(weights, centre)
+    # All features have about the same projection onto the centre, which so takes the place of a constant input. The
+    # predicted class then does not depend on an example's length, and heads without biases work too.
+    constant = centre / max(dot(centre, centre), _TINY)
+    return weights + biases[:, None] * constant
+
+
+def _centre(counts: Floats, means: Floats, names: Floats | None) -> Floats:
+    """Return the middle of the classes. The mean of all examples would lie within a frequent class, and split it."""
+    reliabilities = counts / (counts + 1)
+    if names is not None:
+        # The names stand in for one example at first, and fade with the examples of an average class.
+        of_names = 0.5 / (1 + counts.mean())
+        means = np.vstack([means, _mean_row(names)])
+        reliabilities = np.append(reliabilities, of_names)
+    return applied(means.T, reliabilities) / max(math.fsum(reliabilities), _TINY)
+
+
+def _whitened(offsets: Floats, scatter: Floats) -> _Directions:
+    size = len(scatter)
+    factor = inverse_factor(scatter + SHRINKAGE * np.eye(size))
+    white = product(offsets, factor.T)
+    distances = lengths_of(white)
+    distances[distances < _TINY] = np.inf
+    trace_of_inverse = math.fsum(row_sums(factor * factor))
+    return _Directions(product(white / distances[:, None], factor), distances, size - SHRINKAGE * trace_of_inverse)
+
+
+def _scale(
+    directions: _Directions, scatter: Floats, counts: Floats, means: Floats, freedom: int, *, has_names: bool
+) -> float:
+    """Return the factor that turns scores into logits. ``means`` are those of the classes, relative to the centre.
+
+    The examples in the sums fit the head better than new ones will. Their mean leverage corrects that, as in
+    generalised cross-validation (Golub, Heath and Wahba 1979, Technometrics 21).
+    """
+    classes = len(counts)
+    unfitted = max(1 - directions.absorbed / max(freedom, 1), _TINY)
+    contrasts = directions.weights - _mean_row(directions.weights)
+    fitted_squares = max(dot(product(contrasts, scatter), contrasts), 0) / (classes - 1)
+    squares = fitted_squares / (unfitted * unfitted)
+    variance = (squares + _USUAL_VARIANCE_WEIGHT * _USUAL_VARIANCE) / (freedom + _USUAL_VARIANCE_WEIGHT)
+
+    evidence = float(counts.mean()) + (_EXAMPLES_OF_A_NAME if has_names else 0)
+    certainty = evidence / (evidence + _EXAMPLES_FOR_HALF)
+    usual = certainty * _LOGITS_PER_DEVIATION / math.sqrt(variance)
+    if freedom < _FEWEST_FOR_MARGIN:
+        return usual
+
+    # Classes that hardly differ get less: the exact scale for normal scores.
+    fitted_margins = row_sums(contrasts * means) * classes / (classes - 1)
+    optimism = (1 / unfitted - 1) / directions.distances
+    margin = dot(fitted_margins - optimism, counts) / float(counts.sum())
+    return min(usual, max(margin / variance, _SMALLEST_SCALE * usual))
+
+
+def _log_priors(counts: Floats) -> Floats:
+    smoothed = counts + _PRIOR_COUNT
+    logarithms: Floats = np.log(smoothed / smoothed.mean())
+    return _PRIOR_WEIGHT * logarithms.round(_LOG_DECIMALS)
+
+
+def _mean_row(rows: Floats) -> Floats:
+    return row_sums(rows.T) / len(rows)

@@ -1,0 +1,175 @@
+"""Remember all class sums of a run. This is its server state, from which each model follows."""
+
+from __future__ import annotations
+
+import io
+from dataclasses import dataclass, replace
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.fits.interface import Floats, Integers
+from fedbus.agents.core.heads.discriminant import solve_head
+from fedbus.agents.core.heads.gate import doubted
+from fedbus.agents.core.heads.parts import Parts, means_of, part_type, parts_of, sender_of, total_of
+from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, lengths_of, unit_rows
+from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
+from fedbus.bus.errors import ObjectCorruptError
+
+MAX_PARTS = 4_000
+"""Most parts that can be taken out. Older rounds are merged, so that the state of MiniLM stays below 15 MB."""
+_TRUSTED_ROUND = 0
+"""The round of the parts that the operator's examples make."""
+
+
+@dataclass(frozen=True)
+class HeadMemory:
+    """What the server knows about the examples of a run.
+
+    Attributes:
+        names: the features of the class names, if the encoder reads texts.
+        gate: the head of the trusted examples, if there are any.
+        trusted: their number.
+        parts: the newest class sums, in the order of their rounds.
+        merged: the total of the others, with a Gram matrix of ``merged_vectors`` examples or means.
+        merged_doubts: the doubted answers that are no longer among the parts.
+        first_removable: the first round of which nothing is merged.
+    """
+
+    shape: HeadShape
+    parts: Parts
+    names: Floats | None = None
+    gate: Floats | None = None
+    merged: ClassSums | None = None
+    trusted: int = 0
+    merged_vectors: int = 0
+    merged_doubts: int = 0
+    first_removable: int = 1
+
+    @classmethod
+    def first(cls, shape: HeadShape, names: Floats | None = None) -> HeadMemory:
+        """Return the memory of a run without any example."""
+        return cls(shape, np.zeros(0, part_type(shape.features)), names)
+
+    def with_trusted(self, features: Floats, labels: Integers) -> HeadMemory:
+        """Return the first memory with the operator's examples, which from now on gate the parts of single users."""
+        singles = (
+            ClassSums.of([row], [label], self.shape.classes) for row, label in zip(features, labels, strict=True)
+        )
+        parts = np.concatenate([parts_of(sums, _TRUSTED_ROUND) for sums in singles])
+        started = replace(self, parts=parts, trusted=len(parts))
+        return replace(started, gate=started._solved()[0])
+
+    def with_parts(self, parts: Parts) -> HeadMemory:
+        """Return the memory with the parts of a new round. Those that the gate doubts do not count."""
+        if self.gate is not None:
+            parts = parts.copy()
+            parts["is_doubted"] = doubted(self.gate, means_of(parts), parts["label"].astype(np.int64))
+        return replace(self, parts=np.concatenate([self.parts, parts]))._within_limit()
+
+    def with_total(self, total: ClassSums, number: int) -> HeadMemory:
+        """Return the memory with the sums of round ``number``, which have a Gram matrix."""
+        return self._with_merged(total, total.examples, number)
+
+    def without(self, removal: Removal) -> HeadMemory:
+        """Return the memory without the parts of some rounds or visitors."""
+        senders = np.array([sender_of(visitor) for visitor in removal.visitors], np.uint64)
+        is_named = np.isin(self.parts["round"], removal.rounds) | np.isin(self.parts["sender"], senders)
+        is_trusted = self.parts["round"] == _TRUSTED_ROUND
+        return replace(self, parts=self.parts[is_trusted | ~is_named])
+
+    def model(self, parameters: int) -> NDArray[np.float32]:
+        """Return the head as so many trainable parameters: its weights, and zeros for any biases.
+
+        Raises:
+            SingularError: a Gram matrix does not belong to its sums.
+        """
+        weights, length = self._solved()
+        model = np.zeros(parameters, np.float32)
+        # Adding to zeros leaves no negative zero.
+        model[: weights.size] += (weights / length).ravel()
+        return model
+
+    @property
+    def counts(self) -> HeadCounts:
+        """The numbers of examples, as events have them."""
+        examples = _examples_in(_accepted(self.parts)) + (self.merged.examples if self.merged else 0)
+        return HeadCounts(
+            answers=examples - self.trusted,
+            trusted=self.trusted,
+            doubted=self.merged_doubts + _doubts_in(self.parts),
+            first_removable=self.first_removable,
+        )
+
+    def _solved(self) -> tuple[Floats, float]:
+        """Return the weights for features of length 1, and the usual length of real ones."""
+        accepted = _accepted(self.parts)
+        total = total_of(accepted, self.shape.classes)
+        if self.merged is not None:
+            total += self.merged
+        vectors = len(accepted) + self.merged_vectors
+        if self.names is not None:
+            return solve_head(total, vectors, unit_rows(self.names)), float(np.median(lengths_of(self.names)))
+        if total.examples == 0:
+            return np.zeros(self.shape), 1.0
+        return solve_head(total, vectors, None), total.length / total.examples
+
+    def _within_limit(self) -> HeadMemory:
+        """Merge as many of the oldest rounds as necessary."""
+        if len(self.parts) <= MAX_PARTS:
+            return self
+        last = int(self.parts["round"][-MAX_PARTS - 1])
+        is_old = self.parts["round"] <= last
+        old = self.parts[is_old]
+        rest = replace(self, parts=self.parts[~is_old], merged_doubts=self.merged_doubts + _doubts_in(old))
+        accepted = _accepted(old)
+        return rest._with_merged(total_of(accepted, self.shape.classes), len(accepted), last)
+
+    def _with_merged(self, sums: ClassSums, vectors: int, number: int) -> HeadMemory:
+        merged = sums if self.merged is None else self.merged + sums
+        return replace(self, merged=merged, merged_vectors=self.merged_vectors + vectors, first_removable=number + 1)
+
+    def to_bytes(self) -> bytes:
+        """Return five arrays, each after its size in bytes. Zeros pad them, because a server state is float32."""
+        numbers = (*self.shape, self.trusted, self.merged_vectors, self.merged_doubts, self.first_removable)
+        matrices = (self.names, self.gate, self.merged.values() if self.merged else None)
+        arrays = [np.array(numbers, "<i8").tobytes(), self.parts.tobytes()]
+        arrays += [b"" if matrix is None else matrix.astype("<f8").tobytes() for matrix in matrices]
+        data = b"".join(len(array).to_bytes(8, "little") + array for array in arrays)
+        return data + bytes(-len(data) % 4)
+
+    @classmethod
+    def read(cls, data: bytes) -> HeadMemory:
+        """Return the memory that ``to_bytes`` has written. Raise ObjectCorruptError for other bytes."""
+        file = io.BytesIO(data)
+
+        def next_array() -> bytes:
+            return file.read(int.from_bytes(file.read(8), "little"))
+
+        try:
+            classes, features, *counts = np.frombuffer(next_array(), "<i8").tolist()
+            shape = HeadShape(classes, features)
+            parts = np.frombuffer(next_array(), part_type(features))
+            names, gate, merged = (np.frombuffer(next_array(), "<f8") for _ in range(3))
+            return cls(
+                shape,
+                parts,
+                names.reshape(shape) if names.size else None,
+                gate.reshape(shape) if gate.size else None,
+                ClassSums.read(merged, shape) if merged.size else None,
+                *counts,
+            )
+        except (OverflowError, TypeError, ValueError) as error:
+            raise ObjectCorruptError(f"the server state has no class sums: {error}") from None
+
+
+def _accepted(parts: Parts) -> Parts:
+    return parts.compress(~parts["is_doubted"])
+
+
+def _examples_in(parts: Parts) -> int:
+    return int(parts["count"].sum())
+
+
+def _doubts_in(parts: Parts) -> int:
+    return _examples_in(parts[parts["is_doubted"]])

@@ -1,0 +1,123 @@
+"""Compute an owner's class sums, and convert them to and from the values of an update."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+from fedbus.agents.core.learning.limits import FRACTION_BITS
+from fedbus.bus.errors import FedbusError
+
+Floats = NDArray[np.float64]
+_ROUNDING = 1.001
+"""Factor by which a sum may exceed its exact limit, because a client computes with float32."""
+_SHORTEST, _LONGEST = 1e-3, 1e5
+"""Limits of the mean length of features. Those of known encoders are from 1 to 100."""
+
+
+class ImpossibleSumsError(FedbusError):
+    """An update has class sums that no examples can have."""
+
+    code = "magnitude"
+
+
+class HeadShape(NamedTuple):
+    """The numbers of a linear head's outputs and inputs."""
+
+    classes: int
+    features: int
+
+    def sums(self, *, with_gram: bool) -> int:
+        """Return the number of values in an update."""
+        counts_sums_and_length = self.classes + self.classes * self.features + 1
+        triangle = self.features * (self.features + 1) // 2
+        return counts_sums_and_length + (triangle if with_gram else 0)
+
+
+@dataclass(frozen=True)
+class ClassSums:
+    """Sums over the features of some examples, each scaled to length 1.
+
+    Attributes:
+        counts: the number of examples in each class, [classes].
+        by_class: the sum of each class, [classes, features].
+        length: the sum of the lengths before the scaling.
+        gram: the sum of the outer products, [features, features]. Only owners of many examples send it.
+    """
+
+    counts: Floats
+    by_class: Floats
+    length: float
+    gram: Floats | None = None
+
+    @classmethod
+    def of(cls, features: ArrayLike, labels: ArrayLike, classes: int, *, with_gram: bool = False) -> ClassSums:
+        """Return the sums of examples, from their features [n, features] and their class indices [n]."""
+        rows = np.asarray(features, np.float64)
+        indices = np.asarray(labels, np.int64)
+        units = unit_rows(rows)
+        by_class = np.zeros((classes, rows.shape[1]))
+        np.add.at(by_class, indices, units)
+        counts = np.bincount(indices, minlength=classes).astype(np.float64)
+        return cls(counts, by_class, float(lengths_of(rows).sum()), units.T @ units if with_gram else None)
+
+    @classmethod
+    def read(cls, values: Floats, shape: HeadShape) -> ClassSums:
+        """Return the sums that ``values`` has written."""
+        end = shape.sums(with_gram=False)
+        counts, by_class, (length,), triangle = np.split(values, [shape.classes, end - 1, end])
+        gram = _symmetric(triangle, shape.features) if triangle.size else None
+        return cls(counts, by_class.reshape(shape), float(length), gram)
+
+    def values(self) -> Floats:
+        """Return the counts, the sums by class, the length, and the upper triangle of any Gram matrix, row by row."""
+        parts = [self.counts, self.by_class.ravel(), np.array([self.length])]
+        if self.gram is not None:
+            parts.append(self.gram[np.triu_indices(len(self.gram))])
+        return np.concatenate(parts)
+
+    def integers(self) -> NDArray[np.int64]:
+        """Return the values in fixed point, as an update has them."""
+        return np.rint(self.values() * 2.0**FRACTION_BITS).astype(np.int64)
+
+    @property
+    def examples(self) -> int:
+        """The number of examples."""
+        return int(self.counts.sum())
+
+    def check(self, most_examples: int) -> None:
+        """Raise ImpossibleSumsError unless up to so many examples can have these sums."""
+        if (self.counts < 0).any() or (self.counts % 1).any() or self.examples > most_examples:
+            raise ImpossibleSumsError(f"the counts of the classes are not those of up to {most_examples} examples")
+        if (lengths_of(self.by_class) > _ROUNDING * self.counts).any():
+            raise ImpossibleSumsError("the sum of a class is longer than its number of examples")
+        if not _SHORTEST * self.examples <= self.length <= _LONGEST * self.examples:
+            raise ImpossibleSumsError(f"the mean length of the features is not from {_SHORTEST:g} to {_LONGEST:g}")
+        if self.gram is not None and np.abs(self.gram).max() > _ROUNDING * self.examples:
+            raise ImpossibleSumsError("a value of the Gram matrix is larger than the number of examples")
+
+    def __add__(self, other: ClassSums) -> ClassSums:
+        """Return the sums of the examples of both. They have a Gram matrix if both have one."""
+        gram = None if self.gram is None or other.gram is None else self.gram + other.gram
+        return ClassSums(self.counts + other.counts, self.by_class + other.by_class, self.length + other.length, gram)
+
+
+def lengths_of(rows: Floats) -> Floats:
+    """Return the L2 norm of each row. A cumulative sum has the same bits on every processor."""
+    squares: Floats = np.cumsum(rows * rows, axis=1)[:, -1]
+    return np.sqrt(squares)
+
+
+def unit_rows(rows: Floats) -> Floats:
+    """Return the rows scaled to length 1. Rows of zeros stay."""
+    lengths = lengths_of(rows)[:, None]
+    return rows / np.where(lengths > 0, lengths, 1)
+
+
+def _symmetric(triangle: Floats, size: int) -> Floats:
+    matrix = np.zeros((size, size))
+    matrix[np.triu_indices(size)] = triangle
+    return matrix + np.triu(matrix, 1).T

@@ -1,0 +1,97 @@
+"""Complete the settings of a run with class sums, and check that they and its model can work."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+from fedbus.agents.core.learning.class_sums import HeadShape
+from fedbus.agents.core.rounds.protected_settings import Conflict, with_one_participation
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.fits import MAX_SUMS
+from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
+from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, RunConfig, TrainingSpec
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.errors import FedbusError
+
+OPTION = f"`strategy={CLASS_SUMS}`"
+MAX_FEATURES = 2_560
+"""Most inputs of a head. The time to solve it grows with their third power. BERT-base has 2,304."""
+_MOST_LIKE_SITES, _MOST_EXAMPLES_OF_A_VISITOR = 20, 20
+"""Up to so many simulated users stand for sites, if each has more examples than a visitor."""
+
+
+class NoLinearHeadError(FedbusError):
+    """Class sums need a model that trains only a linear head for classes, and the head must not be too large.
+
+    Name a pretrained encoder with `--model`, or build one with `fedbus artifacts build --train head`.
+    """
+
+    code = "no_linear_head"
+
+
+def with_one_pass(config: RunConfig) -> RunConfig:
+    """Return the config in which each example is read once, and nothing is trained.
+
+    Other settings of the training are no error, because an experiment gives the same ones to all its strategies.
+    """
+    training = TrainingSpec(
+        select="all", augmentations=0, batch_size=DEFAULT_BATCH_SIZE, augmentation=config.training.augmentation
+    )
+    config = config.model_copy(update={"training": training})
+    if config.visitors:
+        return config
+    rounds = _rounds_for_all(config)
+    if "rounds" in config.model_fields_set:
+        rounds = min(rounds, config.rounds)
+    return with_one_participation(config.model_copy(update={"rounds": rounds}))
+
+
+def _rounds_for_all(config: RunConfig) -> int:
+    return math.ceil(config.users / max(1, config.selected_users))
+
+
+def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
+    """Yield the reason and the remedy for each setting that cannot work with class sums."""
+    if not config.has_class_sums:
+        return
+    bounded, once = "each example has the length 1", "each example counts once"
+    for key, is_set, why in (
+        ("`sources.code`", config.code_digest, "nothing is trained"),
+        ("`max_update_norm`", config.max_update_norm not in (None, MAX_CLIP_NORM), bounded),
+        ("`clip_to_median`", config.clip_to_median, bounded),
+        ("`equal_weights`", config.equal_weights, once),
+        ("`asynchronous.buffer` or stale updates", config.asynchronous, once),
+        ("`fraction` at sites", config.sites and config.fraction < 1, "one round is enough"),
+        ("this `attack`", config.attack and config.attack.changes_updates, "it forges changes of weights"),
+        ("further `rounds`", not config.visitors and config.rounds > _rounds_for_all(config), once),
+    ):
+        if is_set:
+            yield f"{OPTION} cannot have {key}: {why}", "leave it out"
+
+
+def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
+    """Return the number of values in an update. The sums of many users tell enough without their Gram matrices."""
+    is_like_sites = config.users <= _MOST_LIKE_SITES and config.images_per_user > _MOST_EXAMPLES_OF_A_VISITOR
+    return shape.sums(with_gram=bool(config.sites) or (is_like_sites and not config.visitors))
+
+
+def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
+    """Return the shape of a model's head. Raise NoLinearHeadError if the run cannot solve for it."""
+    classes = len(manifest.model.classes)
+    features = manifest.step.features if manifest.step else ()
+    weights, *biases = (tensor.shape for tensor in manifest.trainable)
+    if len(features) != 1 or weights != (classes, *features) or biases not in ([], [(classes,)]):
+        raise NoLinearHeadError(
+            f"{OPTION} needs a frozen encoder with a linear head, and {manifest.name} is another model",
+            hint="use `sources.model=sentence-transformers/all-MiniLM-L6-v2` for texts, or "
+            "`sources.model=facebook/dinov2-small` for photos",
+        )
+    shape = HeadShape(classes, features[0])
+    if shape.features > MAX_FEATURES or sums_in_update(config, shape) > MAX_SUMS:
+        raise NoLinearHeadError(
+            f"{manifest.name} has {shape.features:,} features and {classes:,} classes; {OPTION} takes up to "
+            f"{MAX_FEATURES:,} features, and {MAX_SUMS:,} values in an update",
+            hint="use a smaller encoder, or fewer classes",
+        )
+    return shape

@@ -1,0 +1,67 @@
+"""Add updates that are sums over examples as integers, with or without masks."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from functools import cached_property
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.fits.interface import Integers
+from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateSizeError, encoded_size
+from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.rounds.round_sum import RoundSum
+from fedbus.agents.core.rounds.server_update import AggregatedModel, NormLimit
+from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.unmasking import MaskedRoundSum, UnusableSumError, without_masks
+from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM, RoundPrivacy
+
+
+class IntegerSum(RoundSum, ABC):
+    """The total of a round, modulo 2**64. No update has a weight, because its sums grow with its examples."""
+
+    @cached_property
+    def _total(self) -> NDArray[np.uint64]:
+        return np.zeros(encoded_size(self._config.encoding, self._plan.values) // 8, np.uint64)
+
+    def _new_limit(self) -> NormLimit:
+        return NormLimit(self._state)
+
+    @property
+    def can_merge(self) -> bool:
+        """False, because the updates are too few and too small to share the work."""
+        return False
+
+    def add(self, pending: PendingUpdate, data: Buffer) -> None:
+        """Add an update, unless it was added before. Raise UpdateSizeError if it has the wrong size."""
+        self._check_size(data)
+        if not self.has(pending):
+            self._total += np.frombuffer(data, "<u8")
+            self.added[pending.sequence] = None
+
+    def _check_size(self, data: Buffer) -> None:
+        if len(data) != self._total.nbytes:
+            raise UpdateSizeError(f"the sums of this round take {self._total.nbytes} bytes, not {len(data)}")
+
+    @abstractmethod
+    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
+        """Return the next model, from the total and from the model and server state that the round began with."""
+
+    def _integers(self, helper_sums: Sequence[Buffer]) -> Integers:
+        return self._total.view(np.int64)
+
+
+class MaskedIntegerSum(IntegerSum, MaskedRoundSum):
+    """The same with masks. They cancel exactly, so the total has the same bits as without them."""
+
+    def _integers(self, helper_sums: Sequence[Buffer]) -> Integers:
+        terms = terms_of(self._config)
+        self._check_inputs_of_helpers()
+        total = without_masks(self._total, helper_sums, len(terms.helpers))
+        # Owners send zeros in place of a report.
+        if total[-REPORT_LENGTH:].any():
+            raise UnusableSumError("the masks of the round do not cancel")
+        self.privacy = RoundPrivacy(noise=0, clip_norm=MAX_CLIP_NORM, delta=terms.delta)
+        return total[:-REPORT_LENGTH]

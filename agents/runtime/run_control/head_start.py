@@ -1,0 +1,73 @@
+"""Solve the first head of a run with class sums, from its class names and its trusted examples."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.heads.memory import HeadMemory
+from fedbus.agents.core.learning.class_sums import HeadShape
+from fedbus.agents.core.learning.features import UserFeatures
+from fedbus.agents.core.learning.interfaces import Tensor
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.rounds.class_sum_settings import head_shape, sums_in_update
+from fedbus.agents.core.schemas.class_sums import FirstHead
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.fits import FitProgress
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.artifacts.class_texts import class_texts
+from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest, artifact_paths
+from fedbus.artifacts.model_specs import TextClassifierSpec
+from fedbus.bus.interface import Objects
+from fedbus.bus.process.files import temporary_folder
+from fedbus.data.tokens import open_tokenizer
+
+
+async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
+    """Store the first head and its sums, and return the start with them. Raise NoLinearHeadError for other models."""
+    manifest = ArtifactManifest.model_validate_json(await objects.get(started.artifacts))
+    dataset = RunDataset.model_validate_json(await objects.get(started.dataset))
+    shape = head_shape(started.config, manifest)
+    trusted = await objects.get(dataset.trusted) if dataset.trusted else None
+    roles = {*choose(offered=manifest.offered).files(manifest), TOKENIZER}
+    with temporary_folder("model") as folder:
+        files = {role: path for role, path in artifact_paths(manifest, folder).items() if role in roles}
+        for role, path in files.items():
+            await asyncio.to_thread(path.write_bytes, await objects.get(manifest.files[role].ref))
+        memory = await asyncio.to_thread(first_memory, manifest, files, shape, trusted)
+    model = await asyncio.to_thread(memory.model, manifest.trainable_count)
+    return started.model_copy(
+        update={
+            "base_model": await objects.put(model.tobytes(), media_type=started.base_model.media_type),
+            "server_state": await objects.put(memory.to_bytes()),
+            "head": FirstHead(**memory.counts.model_dump(), **shape._asdict()),
+            "fit": FitProgress(sums=sums_in_update(started.config, shape)),
+        }
+    )
+
+
+def first_memory(
+    manifest: ArtifactManifest, files: Mapping[str, Path], shape: HeadShape, trusted: bytes | None = None
+) -> HeadMemory:
+    """Return what a run knows before its first update. The same encoder as in clients computes the features."""
+    engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
+    task_type = open_task_type(manifest.kind, manifest.model)
+
+    def features_of(examples: Tensor) -> Floats:
+        return UserFeatures(task_type, engine, examples).at(slice(None)).astype(np.float64)
+
+    names = None
+    if isinstance(manifest.model, TextClassifierSpec) and manifest.base.get("head_from_names", True):
+        tokenizer = open_tokenizer(files.get(TOKENIZER))
+        names = features_of(tokenizer.encode_texts(class_texts(manifest), manifest.model.tokens))
+    memory = HeadMemory.first(shape, names)
+    if trusted is None:
+        return memory
+    examples, labels = task_type.decode(trusted)
+    assert labels is not None
+    return memory.with_trusted(features_of(examples), labels)

@@ -1,0 +1,1 @@
+"""Benchmarks of heads that are solved from class sums."""
