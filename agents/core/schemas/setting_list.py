@@ -53,7 +53,8 @@ class SourcesSpec(Frozen):
         None,
         "For a table: additive, for predictions, or linear, for odds or hazard ratios. Both come from sums, "
         "at sites or in a simulation. For photos: a pretrained classifier on the Hugging Face hub, such as "
-        "google/vit-base-patch16-224, or a folder written by save_pretrained. It is built once, and kept. A head with "
+        "google/vit-base-patch16-224, or a folder written by save_pretrained. For texts with labels: an encoder, such "
+        "as sentence-transformers/all-MiniLM-L6-v2. It is built once, and kept. A head with "
         "the classes of ImageNet gets the demo's strategy, encoding and corrections.",
         min_length=1,
         metavar="NAME",
@@ -86,7 +87,8 @@ class SourcesSpec(Frozen):
     classes: tuple[str, ...] = setting(
         (),
         "With visitors: classes for a new head of the pretrained model, which can also be a text encoder. Give names "
-        "with commas between them, or a file with one on each line.",
+        "with commas between them, or a file with one on each line. A head for texts starts from the names; to "
+        "describe them, give a CSV file with the header name,description.",
         default_text="those of the model",
         metavar="NAMES",
         group="Visitors",

@@ -21,7 +21,7 @@ from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.class_texts import class_texts
-from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest, artifact_paths
+from fedbus.artifacts.manifest import FROM_NAMES_KEY, TOKENIZER, ArtifactManifest, artifact_paths
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.bus.interface import Objects
 from fedbus.bus.process.files import temporary_folder
@@ -62,7 +62,7 @@ def first_memory(
         return UserFeatures(task_type, engine, examples).at(slice(None)).astype(np.float64)
 
     names = None
-    if isinstance(manifest.model, TextClassifierSpec) and manifest.base.get("head_from_names", True):
+    if isinstance(manifest.model, TextClassifierSpec) and manifest.base.get(FROM_NAMES_KEY, True):
         tokenizer = open_tokenizer(files.get(TOKENIZER))
         names = features_of(tokenizer.encode_texts(class_texts(manifest), manifest.model.tokens))
     memory = HeadMemory.first(shape, names)

@@ -254,7 +254,7 @@ class RunPreparer:
 
 
 def check_sources(request: RunRequest) -> None:
-    """Check that a pretrained model comes with photos, and without artifacts. Raise FedbusError if not."""
+    """Check that a pretrained model comes with raw data, and without artifacts. Raise FedbusError if not."""
     if request.settings.get("sites"):
         raise WrongUsageError(
             "only a live run can have `sites`", hint="use fedbus run start, or fedbus.simulate(sites={NAME: FILE})"
@@ -273,11 +273,11 @@ def check_sources(request: RunRequest) -> None:
             "`sources.model` builds a model, and `sources.artifacts` names one; leave out one of them"
         )
     if (data := request.source("data")) is not None and not data.exists():
-        raise PreparationError(f"{data} does not exist", hint="name a folder of photos")
+        raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with texts")
     if not is_raw(data):
         raise WrongUsageError(
-            "`sources.model` needs photos (`sources.data=FOLDER`); for a prepared dataset, build the model with "
-            "fedbus artifacts build",
+            "`sources.model` needs photos or texts (`sources.data=PATH`); for a prepared dataset, build the model "
+            "with fedbus artifacts build",
             hint="for a table, the model is linear or additive",
         )
 

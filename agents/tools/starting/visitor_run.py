@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,13 +17,12 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices, sources_in
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
+from fedbus.agents.tools.starting.given_classes import given_classes
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
-from fedbus.data.class_names import read_class_names
 from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.schema import schema_file
@@ -147,22 +145,6 @@ def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
         return artifacts_for(like, model, artifacts if "artifacts" in given else None, listener)
     if not model:
         return artifacts
-    classes = _classes(given["classes"], request.folder) if "classes" in given else None
+    classes = given_classes(given["classes"], request.folder) if "classes" in given else None
     with listener.building() as stage:
         return build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=True)
-
-
-def _classes(given: Sequence[str], folder: Path) -> tuple[str, ...]:
-    """Return the names in a list, in one text with commas, or in a file."""
-    if len(given) == 1 and "," not in given[0] and os.path.isfile(folder / given[0]):
-        return read_class_names(folder / given[0])
-    names = tuple(filter(None, map(str.strip, given[0].split(",") if len(given) == 1 else given)))
-    if (
-        not 2 <= len({name.casefold() for name in names}) == len(names) <= MAX_CLASSES
-        or max(map(len, names)) > MAX_CLASS_NAME
-    ):
-        raise WrongUsageError(
-            f"`sources.classes` takes 2 to {MAX_CLASSES:,} different names of at most {MAX_CLASS_NAME} characters",
-            hint="write `sources.classes=robin,wren`, or name a file with one on each line",
-        )
-    return names

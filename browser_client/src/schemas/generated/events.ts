@@ -230,11 +230,7 @@ export const RoundProtection = record({ clip_norm: real, participations: integer
 export type RoundProtection = Checked<typeof RoundProtection>;
 
 /** The part of a head's sums that the operator takes out. */
-export const Removal = record({
-  rounds: withDefault(list(integer(0)), []),
-  visitors: withDefault(list(text()), []),
-  after: optional(integer(0)),
-});
+export const Removal = record({ rounds: withDefault(list(integer(0)), []), visitors: withDefault(list(text()), []) });
 export type Removal = Checked<typeof Removal>;
 
 /** The dispatcher accepted a requested round and decided how it is trained. */
@@ -353,6 +349,17 @@ export type Simulated = Checked<typeof Simulated>;
 export const ForkedFrom = record({ run: text() });
 export type ForkedFrom = Checked<typeof ForkedFrom>;
 
+/** The base model of a run with class sums. */
+export const FirstHead = record({
+  answers: integer(0),
+  trusted: integer(0),
+  doubted: integer(0),
+  first_removable: integer(0),
+  classes: integer(0),
+  features: integer(0),
+});
+export type FirstHead = Checked<typeof FirstHead>;
+
 /** A run was created. */
 export const RunStarted = record({
   run: text(),
@@ -366,7 +373,7 @@ export const RunStarted = record({
   attackers: withDefault(list(text()), []),
   forked_from: optional(ForkedFrom),
   fit: optional(FitProgress),
-  head: optional(HeadCounts),
+  head: optional(FirstHead),
   server_state: optional(Ref),
   by: withDefault(text(), ''),
   owner: optional(text()),

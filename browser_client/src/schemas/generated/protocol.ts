@@ -145,7 +145,7 @@ export const TaskSpec = record({
   protection: optional(TaskProtection),
   statistics: withDefault(integer(0), 0),
   corrections: withDefault(literal('exact', 'fast'), 'exact'),
-  sums: withDefault(integer(0, 1_000_000), 0),
+  sums: withDefault(integer(0, 4_000_000), 0),
 });
 export type TaskSpec = Checked<typeof TaskSpec>;
 
