@@ -29,6 +29,7 @@ from fedbus.agents.core.learning.task_types import TRAITS, TaskTraits
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
+from fedbus.agents.core.rounds.answer_round import UPDATES_PER_EXAMPLE
 from fedbus.agents.core.rounds.clearly_worse import STANDARD_ERRORS
 from fedbus.agents.core.rounds.fit_settings import OF_AVERAGING
 from fedbus.agents.core.schemas import protection
@@ -120,6 +121,7 @@ MODULES = {
             "ORT_TRAINING": ("The set of files for the training build of onnxruntime.", ORT_TRAINING),
             "STEP": ("The set of files with a whole training step in standard operators.", STEP),
             "VISITOR_ROUNDS": ("Most updates in which a page trains one example.", VISITOR_ROUNDS),
+            "UPDATES_PER_EXAMPLE": ("Updates of a visitor in a round, for each example.", UPDATES_PER_EXAMPLE),
             "MAX_JOINED": ("Most repeated examples in one step.", MAX_JOINED),
             "STEP_VIT": ("The set of files with the frozen layers of a ViT for the page's own kernels.", STEP_VIT),
             "VIT_PREFIX": ("The role of the file with these layers.", VIT_PREFIX),

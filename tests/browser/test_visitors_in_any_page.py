@@ -28,7 +28,7 @@ from tests.visitors import start_visitor_run
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
 NAMED_IN_CONSENT = {
-    "hello": "protocol token client engine resume speed methods protection visitor",
+    "hello": "protocol token client engine resume speed methods protection visitor class_sums",
     "ready": "",
     "ping": "",
     "leave": "",
@@ -172,9 +172,9 @@ async def test_two_tabs_are_one_visitor_whose_examples_count_three_times(school:
         for tab in (first, second):
             await tab.page.evaluate(SCRIPT, [other.url, other.token])
         assert await first.page.evaluate("add([1, 2])") is True
-        await says(second.page, "2 answers were counted")
+        await says(second.page, "2 answers have arrived")
         assert await second.page.evaluate("add([2, 3, 4])") is True
-        await says(first.page, "newer answers will count after that")
+        await says(first.page, "They wait for the next round")
         assert await second.page.evaluate("add([...Array(201).keys()])") == "examples"
         await first.page.evaluate("client.forget(client.state.visitor.examples[3].id)")
         await second.page.wait_for_function("client.state.visitor.examples.length === 3")
@@ -197,7 +197,7 @@ async def test_a_browser_without_storage_takes_part(school: School, chromium: Br
         await page.evaluate(SCRIPT, [other.url, other.token])
         assert await page.evaluate("Promise.all([add([1]), client.stop()]).then(() => client.state.phase)") == "idle"
         await page.evaluate("client.start()")
-        await says(page, "was counted")
+        await says(page, "has arrived")
         await cancel_run(school.system.bus, "private")
         await page.wait_for_function("client.state.phase === 'finished'")
         assert await page.evaluate("add([2])") == "no_run"

@@ -85,6 +85,11 @@ export type OpenConnection = (
   handlers: Pick<ConnectionOptions, 'engine' | 'speed' | 'resume' | 'onWelcome' | 'onMessage' | 'onState'>,
 ) => Connection;
 
+/** Called before an update leaves. Whoever answers false must end the client, or the task's lease. */
+export type MayUpload = (task: ActiveTask, sha256: string) => Promise<boolean>;
+
+type Done = Extract<TrainerEvent, { type: 'done' }>;
+
 export class Client {
   readonly view: ClientView = {
     connection: 'closed',
@@ -121,6 +126,7 @@ export class Client {
     private readonly onChange: () => void,
     /** Called when a task of a protected run begins. */
     private readonly onTerms: (terms: Terms) => void = () => undefined,
+    private readonly mayUpload?: MayUpload,
   ) {
     trainer.onEvent = (event) => this.#onTrainerEvent(event);
     trainer.onCrash = (reason) => this.#fail(`the training worker stopped, reload the page: ${reason}`);
@@ -310,15 +316,11 @@ export class Client {
         task.predictions = event.predictions;
         this.#sendProgress(task, event.progress);
         break;
-      case 'done': {
+      case 'done':
         this.#consecutiveFailures = 0;
-        task.stage = 'uploading';
-        this.#uploadCount += 1;
-        const { bytes, sha256, metrics, seals } = event;
-        task.upload = new Upload(task.lease, this.#uploadCount, bytes, sha256, { metrics, ...(seals && { seals }) });
-        task.upload.begin(this.#connection);
+        if (this.mayUpload) void this.#uploadIfAllowed(task, event, this.mayUpload);
+        else this.#upload(task, event);
         break;
-      }
       case 'dropped':
         this.#tasks.delete(task.lease);
         break;
@@ -335,6 +337,21 @@ export class Client {
         else this.view.problem = event.reason;
         break;
     }
+  }
+
+  async #uploadIfAllowed(task: ActiveTask, done: Done, mayUpload: MayUpload): Promise<void> {
+    const isAllowed = await mayUpload(task, done.sha256);
+    // The lease may have ended in the meantime.
+    if (!isAllowed || this.#tasks.get(task.lease) !== task) return;
+    this.#upload(task, done);
+    this.#proceed();
+  }
+
+  #upload(task: ActiveTask, { bytes, sha256, metrics, seals }: Done): void {
+    task.stage = 'uploading';
+    this.#uploadCount += 1;
+    task.upload = new Upload(task.lease, this.#uploadCount, bytes, sha256, { metrics, ...(seals && { seals }) });
+    task.upload.begin(this.#connection);
   }
 
   /** Report as much of a task's progress as its examples and its run allow. */

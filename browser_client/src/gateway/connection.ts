@@ -129,7 +129,16 @@ export class Connection implements UploadChannel {
       this.#blocked = 0;
       const { token, client } = this.options;
       const [engine, resume, speed] = [this.options.engine(), this.options.resume(), this.options.speed()];
-      const about = { token, client, engine, resume, speed, methods: true, protection: true } as const;
+      const about = {
+        token,
+        client,
+        engine,
+        resume,
+        speed,
+        methods: true,
+        protection: true,
+        class_sums: true,
+      } as const;
       const hello: ClientMessage = {
         type: 'hello',
         protocol: PROTOCOL_VERSION,

@@ -155,7 +155,7 @@ export interface VisitorState {
   /** What has become of the examples, in words for the visitor. It may be empty. */
   readonly text: string;
   /** The same for a page with its own words. */
-  readonly status?: VisitorStatus;
+  readonly status: VisitorStatus;
   /** The oldest first. */
   readonly examples: readonly KeptExample[];
   /** The number of visitors for whom the round is waiting. */

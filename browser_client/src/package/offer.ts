@@ -17,7 +17,7 @@ import {
   withDefault,
 } from '../schemas/checks';
 import { PROTOCOL_VERSION, STEP } from '../schemas/generated/constants';
-import { ClientInfo, SharedModel } from '../schemas/generated/gateway';
+import { ClientInfo, Receipt, SharedModel } from '../schemas/generated/gateway';
 import { Ref, SignedStatement } from '../schemas/generated/protocol';
 import { gatewayBase } from '../tab/settings';
 import type { Offer } from './api';
@@ -38,6 +38,7 @@ const RunLine = record({
   artifacts: optional(Ref),
   is_at_sites: optional(flag),
   has_visitors: optional(flag),
+  has_class_sums: optional(flag),
   started_at: withDefault(text(), ''),
 });
 export type RunLine = Checked<typeof RunLine>;
@@ -91,6 +92,10 @@ export class Gateway {
     return this.#get(`runs/${run}/model`, SharedModel);
   }
 
+  receipt(run: string, round: number): Promise<Receipt> {
+    return this.#get(`runs/${run}/receipts/${round}`, Receipt);
+  }
+
   /** Return what a worker needs to read a run's model, and to convert examples for it. */
   async sourceOf(run: string, artifacts: Ref): Promise<RunSource> {
     const [table, scaling] = await Promise.all(
@@ -133,7 +138,7 @@ export class Gateway {
   async agreement(open: readonly RunLine[], own: OwnKind | null): Promise<Agreement | null> {
     const offers = open.map((line) => offerOf(line, readStatement));
     if (offers.some(({ state }) => state === 'awaiting')) return null;
-    const terms = offers.map((offer, at) => termsOrThrow(offer, open[at]!.run, open[at]!.run === own?.run));
+    const terms = offers.map((offer, at) => termsOrThrow(offer, open[at]!, open[at]!.run === own?.run));
     const policy = policyFor(terms);
     const wordings = (open.length > 0 ? offers : [{ state: 'no run' } as const]).map((offer, at) =>
       explain(offer, policy, own !== null && open[at]?.run === own.run ? own.noun : null),
@@ -192,13 +197,15 @@ export function onlyRun({ only, isForOneRun }: Survey): RunLine {
     : new FedbusError('token', 'this needs a token for one run');
 }
 
-function termsOrThrow(offer: RunOffer, run: string, isOwn: boolean): Terms | null {
+function termsOrThrow(offer: RunOffer, line: RunLine, isOwn: boolean): Terms | null {
+  const { run } = line;
+  const sendsClassSums = Boolean(line.has_visitors && line.has_class_sums);
   const terms = offer.state === 'open' ? offer.terms : null;
   const reason =
     offer.state === 'invalid'
       ? offer.reason
       : (whyRefused(terms, { ...NO_DEMANDS, isSecure: isSecureContext }) ??
-        (isOwn && terms ? whyTooWeak(terms) : null));
+        (isOwn && terms ? whyTooWeak(terms, sendsClassSums) : null));
   if (reason === null) return terms;
   throw new FedbusError(
     'run_refused',

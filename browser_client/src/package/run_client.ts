@@ -128,7 +128,7 @@ export class Client {
       const visitor = await this.#visitorOf(survey);
       if (survey.isOver) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
       const { noun, each } = await this.#convert('convertEach', sent, onlyRun(survey));
-      if (!(await visitor.add(noun, each))) return false;
+      if (!(await visitor.add(noun, each, survey.open))) return false;
       // A client that has started before the run is waiting for tasks with the server's examples.
       if (this.#tab !== null) this.#end('idle');
       if (stops === this.#stops) this.start();

@@ -1,6 +1,6 @@
 /** A page that trains for a gateway, from the visitor's consent to the end. The package loads it on demand. */
 import { sleep } from '../objects/requests';
-import { TabClient, type TabOptions } from '../tab/tab_client';
+import { type GatewayMessage, TabClient, type TabOptions } from '../tab/tab_client';
 import type { ClientOptions, StateWith } from './api';
 import type { Agreement, Gateway, Survey } from './offer';
 import type { Converted, Problem } from './worker/messages';
@@ -25,13 +25,24 @@ const HINTS: Readonly<Record<string, string>> = {
 /** The rounds that have used own examples, by gateway and run. A new visit must not use them again in these. */
 const usedRounds = new Map<string, readonly number[]>();
 
-export type Settings = Pick<TabOptions, 'isVisitor' | 'engine' | 'wasmFolder' | 'renamed' | 'threads' | 'makeWorker'>;
+export type Settings = Pick<
+  TabOptions,
+  'isVisitor' | 'engine' | 'wasmFolder' | 'renamed' | 'threads' | 'makeWorker' | 'skipsMeasuring'
+>;
+
+export interface VisitListeners extends Pick<TabOptions, 'mayUpload'> {
+  readonly onState: (state: VisitState) => void;
+  readonly onOver?: () => void;
+  /** Called with each message of the gateway, before the client acts on it. */
+  readonly onMessage?: (message: GatewayMessage) => void;
+}
 
 /** Return a name with 64 random bits. Whoever guesses it can replace the client, because the token is public. */
 export const secretName = (): string => `page-${crypto.getRandomValues(new BigUint64Array(1))[0]!.toString(36)}`;
 
 export class Visit extends TabClient {
   readonly #gateway: string;
+  readonly #onMessage: VisitListeners['onMessage'];
   #hasEnded = false;
 
   /** `updates` is the number of accepted updates in earlier visits. Nothing is reported after `end`. */
@@ -41,7 +52,7 @@ export class Visit extends TabClient {
     gateway: Gateway,
     survey: Survey,
     updates: number,
-    { onState, onOver }: { onState: (state: VisitState) => void; onOver?: () => void },
+    { onState, onOver, onMessage, mayUpload }: VisitListeners,
   ) {
     super({
       ...settings,
@@ -50,6 +61,7 @@ export class Visit extends TabClient {
       client: name,
       helloFields: survey.info.hello,
       keepsScreenOn: keepScreenOn,
+      mayUpload,
       onChange: () => {
         if (this.#hasEnded) return;
         this.#noteOwnRound();
@@ -57,6 +69,7 @@ export class Visit extends TabClient {
       },
     });
     this.#gateway = gateway.url;
+    this.#onMessage = onMessage;
     if (survey.isForOneRun && onOver) void this.#awaitEndOfRun(gateway, onOver);
     void this.#missingFile(settings).then((url) => {
       if (url === undefined || this.#hasEnded) return;
@@ -74,6 +87,11 @@ export class Visit extends TabClient {
   override end(): void {
     this.#hasEnded = true;
     super.end();
+  }
+
+  protected override inspect(message: GatewayMessage): GatewayMessage {
+    this.#onMessage?.(message);
+    return message;
   }
 
   #noteOwnRound(): void {

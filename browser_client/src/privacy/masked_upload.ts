@@ -4,7 +4,8 @@ import { DhkemX25519HkdfSha256 } from '@hpke/dhkem-x25519';
 import { bytesOf, fromBase64Url, toBase64Url } from '../schemas/bytes';
 import { LARGEST_REPORTED_LOSS } from '../schemas/generated/constants';
 import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
-import { addMask, toIntegers } from './masks';
+import { canEncodeSums, encodedSize, encodeSums } from '../training/encoding';
+import { addMask, type Integers, toIntegers } from './masks';
 import { type Helper, RefusalError } from './policy';
 
 const SEED_BYTES = 32;
@@ -24,12 +25,7 @@ export interface MaskedUpload {
   readonly metrics: UpdateMetrics;
 }
 
-/**
- * Mask an update with new seeds, and seal each seed for its helper. Throws RefusalError for an invalid seal key.
- *
- * Two uploads must never share a seed, because their difference would have no mask. So the seeds do not leave this
- * function. To send an upload again, send the same bytes and seals.
- */
+/** Clip and mask an update with its report. Throws RefusalError for an invalid seal key. */
 export async function maskUpdate(
   { delta, metrics }: { readonly delta: Float32Array; readonly metrics: UpdateMetrics },
   clipNorm: number,
@@ -38,13 +34,36 @@ export async function maskUpdate(
 ): Promise<MaskedUpload> {
   const accuracy = 1 - metrics.mismatched_images / Math.max(1, metrics.examples);
   const words = toIntegers(delta, clipNorm, accuracy, (metrics.loss_last ?? 0) / LARGEST_REPORTED_LOSS);
+  return mask(words, metrics.platform ?? null, task, helpers);
+}
+
+/** Mask class sums, without clipping and with a report of zeros. Throws RefusalError for an invalid seal key. */
+export function maskSums(sums: Float64Array, task: SealedTask, helpers: readonly Helper[]): Promise<MaskedUpload> {
+  const bytes = new Uint8Array(encodedSize('masked', sums.length));
+  // A failed task would be public, and an operator could choose a model that fails only on certain examples.
+  if (canEncodeSums(sums)) bytes.set(encodeSums(sums));
+  return mask(new Uint32Array(bytes.buffer), 'browser', task, helpers);
+}
+
+/**
+ * Mask integers with new seeds, and seal each seed for its helper.
+ *
+ * Two uploads must never share a seed, because their difference would have no mask. So the seeds do not leave this
+ * function. To send an upload again, send the same bytes and seals.
+ */
+async function mask(
+  words: Integers,
+  platform: Required<UpdateMetrics>['platform'],
+  task: SealedTask,
+  helpers: readonly Helper[],
+): Promise<MaskedUpload> {
   const seals: string[] = [];
   for (const helper of helpers) {
     const seed = crypto.getRandomValues(new Uint8Array(SEED_BYTES));
     seals.push(await seal(seed, task, helper));
     await addMask(words, seed);
   }
-  return { bytes: new Uint8Array(words.buffer), seals, metrics: { ...BLANK, platform: metrics.platform ?? null } };
+  return { bytes: new Uint8Array(words.buffer), seals, metrics: { ...BLANK, platform } };
 }
 
 /** Return the argument `info` of HPKE. A seal opens only with the same one. */

@@ -76,9 +76,14 @@ export const outsideHelpers = ({ helpers }: Terms): readonly Helper[] =>
 export const withChangedKeys = (terms: Terms, known: Keys): readonly Helper[] =>
   outsideHelpers(terms).filter(({ name, key }) => (known.get(name) ?? key) !== key);
 
-/** Return why a protected run is too weak for a person's own examples, or null. Weaker runs are for simulated users. */
-export const whyTooWeak = (terms: Terms): string | null =>
-  whyRefused(terms, { ...NO_DEMANDS, minNoise: DEFAULT_NOISE, minUsers: DEFAULT_MIN_USERS });
+/**
+ * Return why a protected run is too weak for a person's own examples, or null. Weaker runs are for simulated users.
+ * Class sums need no noise: it would drown a round's few answers, and each of them is in one sum only.
+ */
+export function whyTooWeak(terms: Terms, sendsClassSums = false): string | null {
+  const minNoise = sendsClassSums ? 0 : DEFAULT_NOISE;
+  return whyRefused(terms, { ...NO_DEMANDS, minNoise, minUsers: DEFAULT_MIN_USERS });
+}
 
 /** Return whether two runs have the same terms and the same helpers, in any order. */
 export function isSameTerms(first: Terms | null, second: Terms | null): boolean {

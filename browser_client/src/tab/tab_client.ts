@@ -1,5 +1,5 @@
 /** A page as a client: connects a trainer with the gateway. The dashboard and fedbus-client both train through it. */
-import { Client, type ClientView } from '../gateway/client';
+import { Client, type ClientView, type MayUpload } from '../gateway/client';
 import { Connection, type ConnectionOptions } from '../gateway/connection';
 import type { Policy, Terms } from '../privacy/policy';
 import type { OwnExamples } from '../training/own_examples';
@@ -22,6 +22,7 @@ export interface TabOptions
   readonly onChange: () => void;
   /** Called when a task of a protected run begins. */
   readonly onTerms?: (terms: Terms) => void;
+  readonly mayUpload?: MayUpload | undefined;
 }
 
 /**
@@ -40,7 +41,7 @@ export class TabClient {
   #lastBusy = 0;
 
   /** Start the workers. The client connects only after `start`. */
-  constructor({ keepsScreenOn, makeWorker, onChange, onTerms, ...settings }: TabOptions) {
+  constructor({ keepsScreenOn, makeWorker, onChange, onTerms, mayUpload, ...settings }: TabOptions) {
     const { gateway, threads } = settings;
     this.#keepsScreenOn = keepsScreenOn;
     this.trainer = new TunedTrainer(() => new WorkerTrainer(() => makeWorker('trainer')), threads);
@@ -55,6 +56,7 @@ export class TabClient {
         }),
       onChange,
       onTerms,
+      mayUpload,
     );
     this.#isVisitor = settings.isVisitor ?? false;
     if (this.#isVisitor) this.#client.limitTasks(0);
@@ -80,6 +82,12 @@ export class TabClient {
   start(): void {
     this.#lastBusy = performance.now();
     this.#client.start();
+  }
+
+  /** Start as a visitor who calls `trainOn` only when the place is assigned. */
+  askForPlace(): void {
+    this.#client.limitTasks(1);
+    this.start();
   }
 
   /** Finish the task in training, and take no more. */

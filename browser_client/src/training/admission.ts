@@ -65,18 +65,24 @@ export class Admission {
     terms: Terms | null,
   ): Promise<boolean | string> {
     if (!isSameTerms(own.terms, terms)) return 'the run has other terms than those that you agreed to';
+    const asksForSums = spec.sums > 0;
+    if (asksForSums !== (own.sendsClassSums ?? false)) {
+      return `the run asks for ${asksForSums ? 'class sums' : 'training'}, and you have not agreed to that`;
+    }
     if (own.isPublic && (spec.has_control || spec.personal.length > 0 || spec.ditto > 0)) {
       return "they would shape a user's personal model or correction, which other visitors can download";
     }
     if (terms === null) {
-      // The gateway accepts one update of a visitor in each round, so a lost place can be trained again.
+      // The server counts one update of a visitor in each round, so a lost place can be trained again.
       if (shard === null) return true;
       if (this.#plainRounds.has(`${run}/${round}`) || own.usedRounds?.includes(round)) return false;
       this.#plainRounds.add(`${run}/${round}`);
       return true;
     }
-    const weakness = whyTooWeak(terms);
+    const weakness = whyTooWeak(terms, asksForSums);
     if (weakness !== null) return weakness;
+    // There is no budget to spend. The page sees to it that each answer counts once.
+    if (asksForSums) return true;
     const claim = await this.claim(round, terms).catch(() => null);
     if (claim === null) return 'this browser cannot store how often they were used';
     if (claim === 'spent') return "this device has taken part as often as the run's terms allow";

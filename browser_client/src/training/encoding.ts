@@ -9,6 +9,10 @@ const BLOCK = 1024;
 const HALF_MAX = 65_504;
 /** The bits of a float32 that have its magnitude. */
 const WITHOUT_SIGN = 0x7fffffff;
+/** The integer that stands for 1 in the encoding `sums`. */
+const SUM_SCALE = 2 ** 32;
+/** Sums below this magnitude fit into 64 bits. */
+const SUM_LIMIT = 2 ** 31;
 
 /** The client does not know the encoding that the task requests, or the update cannot be encoded. */
 export class EncodingError extends Error {
@@ -28,6 +32,17 @@ export function encodeUpdate(delta: Float32Array<ArrayBuffer>, encoding: string)
   throw new EncodingError(
     `unknown encoding ${JSON.stringify(encoding)} for updates. Reload the page to get a newer client`,
   );
+}
+
+export const canEncodeSums = (sums: Float64Array): boolean => sums.every((sum) => Math.abs(sum) < SUM_LIMIT);
+
+/** Encode sums as 64-bit integers. Throws EncodingError if one is too large or not a number. */
+export function encodeSums(sums: Float64Array): Uint8Array<ArrayBuffer> {
+  if (!canEncodeSums(sums)) {
+    throw new EncodingError("the model's features are too large or not finite. Use another model");
+  }
+  const integers = BigInt64Array.from(sums, (sum) => BigInt(roundToEven(sum * SUM_SCALE)));
+  return new Uint8Array(integers.buffer);
 }
 
 /** Return the bytes of an update with `count` values. It is NaN for an unknown encoding. */

@@ -19,6 +19,8 @@ export interface OwnExamples {
   readonly labels: readonly (number | null)[];
   /** True if strangers share the token, so that they can download what the run keeps for a user. */
   readonly isPublic?: boolean;
+  /** True if the person has agreed to send class sums. The examples are then used for nothing else. */
+  readonly sendsClassSums?: boolean;
   /** The rounds in which earlier workers of this page have used the examples. */
   readonly usedRounds?: readonly number[];
   /** Factor on the update. A lesson shows with it what a cheat can do. */

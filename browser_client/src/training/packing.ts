@@ -1,7 +1,7 @@
 /** Turns the result of a task into what leaves the device: a plain update or a masked one. */
 import type { Terms } from '../privacy/policy';
 import type { Task, TaskProtection, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
-import { encodeUpdate, withState } from './encoding';
+import { encodeSums, encodeUpdate, withState } from './encoding';
 import { withoutExampleData } from './own_examples';
 import type { TaskResult } from './task';
 
@@ -24,8 +24,8 @@ export const packingOf = async (task: Task, spec: TaskSpec): Promise<Packing> =>
 
 const plain = (task: Task, { encoding }: TaskSpec): Packing => ({
   terms: null,
-  pack: async ({ delta, state, metrics }, isOwn) => ({
-    bytes: withState(encodeUpdate(delta, encoding), state),
+  pack: async ({ delta, sums, state, metrics }, isOwn) => ({
+    bytes: sums ? encodeSums(sums) : withState(encodeUpdate(delta, encoding), state),
     metrics: isOwn ? withoutExampleData(metrics, task) : metrics,
   }),
 });
@@ -33,6 +33,10 @@ const plain = (task: Task, { encoding }: TaskSpec): Packing => ({
 async function masked(task: Task, spec: TaskSpec, protection: TaskProtection): Promise<Packing> {
   // Only protected runs load the libraries for signatures and seals.
   const terms = (await import('../privacy/statements')).termsOfTask(task, spec, protection);
-  const { maskUpdate } = await import('../privacy/masked_upload');
-  return { terms, pack: (result) => maskUpdate(result, protection.clip_norm, task, terms.helpers) };
+  const { maskSums, maskUpdate } = await import('../privacy/masked_upload');
+  const pack: Packing['pack'] = (result) =>
+    result.sums
+      ? maskSums(result.sums, task, terms.helpers)
+      : maskUpdate(result, protection.clip_norm, task, terms.helpers);
+  return { terms, pack };
 }

@@ -7,6 +7,7 @@ import { TOKENIZER } from '../schemas/generated/constants';
 import type { Manifest } from '../schemas/generated/manifest';
 import { type Ref, type Task, TaskSpec } from '../schemas/generated/protocol';
 import { Admission } from './admission';
+import { sumClasses } from './class_sums';
 import { messageOf } from './engine';
 import { EnginePool, Interrupted, type Job, type PoolOptions, yieldToEvents } from './engine_pool';
 import { Features } from './features';
@@ -123,6 +124,7 @@ export class TaskRunner {
       const isOver = (): boolean => performance.now() - started >= 1000 * (spec.time_limit_s ?? Infinity);
       const atOnce = forwardBatch(manifest);
       const inputs = { task: trainedTask, spec, shard, base, state, control, personal, layers, atOnce };
+      if (spec.sums > 0) return sumClasses(inputs, taskType, engine, onProgress);
       return runTask(inputs, taskType, engine, onProgress, isOver);
     });
     const scale = own?.scale;

@@ -28,6 +28,8 @@ export interface TaskProgress {
  */
 export interface TaskResult {
   readonly delta: Float32Array<ArrayBuffer>;
+  /** The update of a run with class sums. `delta` is empty then. */
+  readonly sums?: Float64Array;
   readonly state: Float32Array<ArrayBuffer> | null;
   readonly metrics: UpdateMetrics;
 }

@@ -63,3 +63,21 @@ test.each([{ has_control: true }, { personal: ['head'] }, { ditto: 0.1 }])(
     expect(reasons).toEqual([expect.stringContaining('other visitors can download')]);
   },
 );
+
+test.each([
+  ['class sums without noise, in any number of rounds', true, 9, {}, null],
+  ['no class sums for too small sums', true, 9, { min_users: 9 }, 'at least 10'],
+  ['no training without noise', false, 0, {}, 'at least 0.5'],
+  ['no training after consent to class sums', true, 0, {}, 'asks for training'],
+  ['no class sums after consent to training', false, 9, {}, 'asks for class sums'],
+])('a visitor sends %s', async (_, sendsClassSums, sums, changes, refusal) => {
+  const terms = termsOf({ noise: 0, ...changes });
+  const admission = new Admission(
+    () => undefined,
+    async () => 'spent',
+  );
+  admission.own = { run: 'r', terms, sendsClassSums, shard: new Uint8Array(), labels: [] };
+  const used = admission.ownFor({ run: 'r', round: 1, shard: null } as Task, { ...PLAIN, sums }, terms);
+  if (refusal === null) expect(await used).toBe(admission.own);
+  else await expect(used).rejects.toThrow(refusal);
+});

@@ -1,6 +1,5 @@
 /** Keeps a visitor's examples for one run in IndexedDB, whose transactions take turns across tabs. */
 import { inStore, resultOf } from '../../objects/database';
-import { VISITOR_ROUNDS } from '../../schemas/generated/constants';
 import type { Agreement } from '../offer';
 import type { Keepable } from '../worker/messages';
 
@@ -13,6 +12,22 @@ export interface Entry extends Omit<Keepable, 'content'> {
   countedIn: number | null;
   /** Whether the first model that predicted the example was wrong. */
   wasWrong: boolean | null;
+  /** Only with class sums, in place of `countedIn`: for each class, the round whose model has counted this answer. */
+  inModel?: Readonly<Record<number, number>>;
+}
+
+/** An example with its class. */
+export type Answer = Pick<Entry, 'id' | 'index'>;
+
+/** An update with class sums that may have left the browser, and whose round has no receipt yet. */
+export interface Unsettled {
+  readonly round: number;
+  readonly place: string;
+  readonly sha256: string;
+  /** The page's public token, on which the visitor's alias depends. */
+  readonly token: string;
+  answers: readonly Answer[];
+  isAccepted: boolean;
 }
 
 /** All that a browser knows about its visitor. It outlasts the examples, or deleting them would earn another place. */
@@ -27,14 +42,16 @@ export interface Ledger {
   entries: Entry[];
   judged: number;
   corrected: number;
+  /** The oldest first. */
+  unsettled?: Unsettled[];
 }
 
-/** Return the examples for the next update, the least used first. */
-export const nextEntries = (entries: readonly Entry[], most: number): Entry[] =>
-  entries
-    .filter(({ rounds }) => rounds.length < VISITOR_ROUNDS)
-    .sort((a, b) => a.rounds.length - b.rounds.length)
-    .slice(0, most);
+export const isSameAnswer = (first: Answer, second: Answer): boolean =>
+  first.id === second.id && first.index === second.index;
+
+/** Return the entries of those answers that are still kept, with the same label. */
+export const entriesOf = ({ entries }: Ledger, answers: readonly Answer[]): Entry[] =>
+  entries.filter((entry) => answers.some((answer) => isSameAnswer(answer, entry)));
 
 export class Kept {
   ledger: Ledger | null = null;

@@ -1,22 +1,73 @@
-/** What has become of a visitor's answers, as facts. words.ts puts them into a sentence. */
+/** Describes what has become of a visitor's answers, for the page. */
+import type { SharedModel } from '../../schemas/generated/gateway';
+import type { KeptExample, VisitorState, VisitorStatus } from '../api';
+import type { Entry, Kept, Ledger } from './kept';
+import type { Rule } from './rule';
+import { textOf } from './words';
 
-/**
- * - `none`: the browser keeps no answer.
- * - `sending`: the device works on an update.
- * - `waiting`: answers wait for a connection or a place, so the page must stay open.
- * - `next-round`: this round takes no more from this visitor. Newer answers follow while the page is open.
- * - `counted`: the server has all answers, and the visitor may leave.
- * - `in-model`: they are also in the model that the page gets.
- * - `lost`: some answers will never count.
- */
-export type Stage = 'none' | 'sending' | 'waiting' | 'next-round' | 'counted' | 'in-model' | 'lost';
+/** What the page is doing about answers that have not arrived. */
+export type Activity = 'offline' | 'sending' | 'queued';
 
-export interface Status {
-  readonly stage: Stage;
-  /** The number of kept answers. */
-  readonly answers: number;
-  /** The visitors for whom the next model waits. */
-  readonly missing: number;
-  /** Why no further answer can count: the run is over, or its protection allows this browser no more. */
-  readonly end: 'over' | 'spent' | null;
+export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: Activity): VisitorState {
+  const { ledger } = kept;
+  const { places } = model;
+  const entries = ledger?.entries ?? [];
+  const rounds = entries.map((entry) => rule.arrivedIn(ledger!, entry));
+  const underway = entries.filter((_, at) => rounds[at] === null);
+  const answers = entries.length > 0 ? fateOf(underway, ledger!, rule, model, activity) : null;
+  const missing = places ? Math.max(0, places.count - places.taken) : 0;
+  const status: VisitorStatus = {
+    answers,
+    arrived: entries.length - underway.length,
+    model: answers === 'arrived' || answers === 'nextRound' ? nextModel(rounds, model, missing) : null,
+    missing,
+    end: endOf(rule, model),
+  };
+  return {
+    text: textOf(status),
+    status,
+    examples: entries.map((entry, at) => shown(kept, entry, rounds[at] !== null)),
+    missing,
+    model: model.round,
+    open: status.end === null,
+  };
+}
+
+function fateOf(
+  underway: readonly Entry[],
+  ledger: Ledger,
+  rule: Rule,
+  { places }: SharedModel,
+  activity: Activity,
+): VisitorStatus['answers'] {
+  if (underway.length === 0) return 'arrived';
+  if (activity === 'sending') return activity;
+  const areGivenUp = underway.every((entry) => rule.isFinished(ledger, entry));
+  if (places === null || rule.isSpent || areGivenUp) return 'lost';
+  return activity === 'queued' && rule.isFull(ledger, places) ? 'nextRound' : activity;
+}
+
+/** `rounds` are those in which the answers have arrived. */
+function nextModel(rounds: readonly (number | null)[], model: SharedModel, missing: number): VisitorStatus['model'] {
+  if (rounds.every((round) => round !== null && round <= model.round)) return 'here';
+  if (model.places === null) return null;
+  return missing > 0 ? 'waiting' : 'coming';
+}
+
+function endOf(rule: Rule, model: SharedModel): VisitorStatus['end'] {
+  if (!model.is_open) return 'over';
+  return rule.isSpent ? 'spent' : null;
+}
+
+function shown({ contents }: Kept, { id, label }: Entry, counted: boolean): KeptExample {
+  const { example } = contents.get(id)!;
+  return { id, label, counted, example: example instanceof ArrayBuffer ? pictureOf(example) : example };
+}
+
+/** Pictures are stored as bytes, because Safari's private windows store no Blob. */
+const pictures = new WeakMap<ArrayBuffer, Blob>();
+
+function pictureOf(bytes: ArrayBuffer): Blob {
+  if (!pictures.has(bytes)) pictures.set(bytes, new Blob([bytes]));
+  return pictures.get(bytes)!;
 }

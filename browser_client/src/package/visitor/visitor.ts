@@ -1,18 +1,24 @@
-/** A page in a run with visitors: keeps the visitor's examples, and trains them whenever a round has a place. */
-import type { ActiveTask } from '../../gateway/client';
+/**
+ * A page in a run with visitors: keeps the visitor's examples, and follows the rounds. After each change, the run's
+ * `Rule` decides whether the `Courier` asks for a place.
+ */
 import { sleep } from '../../objects/requests';
 import { offerOf, readStatement } from '../../privacy/offer';
-import { decideClaim, usedRounds } from '../../privacy/own_rounds';
-import type { Terms } from '../../privacy/policy';
 import type { SharedModel } from '../../schemas/generated/gateway';
 import { joinShards } from '../../training/safetensors';
-import type { ClientOptions, Offer, VisitorState } from '../api';
+import type { ClientOptions, Offer, Phase, VisitorState } from '../api';
 import type { FedbusError } from '../errors';
-import type { Gateway, RunLine, Survey } from '../offer';
-import { secretName, type Settings, Visit, type VisitState } from '../visit';
+import type { Agreement, Gateway, RunLine, Survey } from '../offer';
+import { secretName, type Settings, Visit, type VisitListeners, type VisitState } from '../visit';
 import type { Keepable } from '../worker/messages';
-import { type Entry, Kept, type Ledger, nextEntries } from './kept';
-import { offerFor, statusOf } from './words';
+import { CountOnce } from './count_once';
+import { Courier, type Load } from './courier';
+import { entriesOf, Kept, type Ledger } from './kept';
+import { addEntries, deleteEntries, noteUse } from './ledger_edits';
+import type { Edit, Need, Rule, Update } from './rule';
+import { type Activity, describe } from './status';
+import { TrainRepeatedly } from './train_repeatedly';
+import { offerFor } from './words';
 
 /** Most examples that a browser keeps for a run. Photos of 224 × 224 pixels then take about 35 MB. */
 const MAX_KEPT = 200;
@@ -33,23 +39,28 @@ interface Owner {
   fail(error: unknown): void;
 }
 
+function ruleOf(line: RunLine, gateway: Gateway): Rule {
+  if (line.has_class_sums) return new CountOnce(gateway.token, (round) => gateway.receipt(line.run, round));
+  const offer = offerOf(line, readStatement);
+  return new TrainRepeatedly(offer.state === 'open' ? offer.terms : null);
+}
+
+const isEqual = (first: unknown, second: unknown): boolean => JSON.stringify(first) === JSON.stringify(second);
+
 export class Visitor {
-  readonly #id = secretName();
+  readonly #tabId = secretName();
   readonly #run: RunLine;
   readonly #kept: Kept;
+  readonly #rule: Rule;
+  readonly #courier: Courier;
   #session = AbortSignal.abort();
-  #tab: Visit | null = null;
-  /** The examples that the tab has. They stay the same while it holds a place. */
-  #batch: readonly Entry[] = [];
-  /** The latest task whose upload has begun. */
-  #sent: ActiveTask | null = null;
-  /** The rounds of a protected run in which this browser has trained. */
-  #claimed: readonly number[] = [];
-  #updates = 0;
   #quietPolls = 0;
-  #changes: Promise<unknown> = Promise.resolve();
-  /** The number of changes that the next decision has to wait for. */
-  #unfinished = 0;
+  #hasPollFailed = false;
+  #lastChange: Promise<unknown> = Promise.resolve();
+  /** The changes of the ledger that the next decision has to wait for. */
+  #openChanges = 0;
+  /** The polls that the display has to wait for. */
+  #awaitedPolls = 0;
   #shown: VisitorState | null = null;
 
   constructor(
@@ -59,229 +70,257 @@ export class Visitor {
   ) {
     this.#run = survey.only!;
     this.#kept = new Kept(owner.gateway.url + this.#run.run, this.#run.started_at);
+    this.#rule = ruleOf(this.#run, owner.gateway);
+    this.#courier = new Courier({
+      open: (listeners) => this.#openTab(listeners),
+      load: (round) => this.#load(round),
+      record: (update, load, predictions) => this.#record(update, load, predictions),
+      onReturn: (accepted) => void this.#onReturn(accepted),
+      onState: (state) => this.#onState(state),
+    });
   }
 
-  /** Train the kept examples and follow the rounds, until the session ends. */
+  /** Send the kept examples and follow the rounds, until the session ends. */
   async start(signal: AbortSignal): Promise<void> {
     this.#session = signal;
-    this.#kept.watch(() => this.#note(), signal);
-    signal.addEventListener('abort', () => (this.#endTab(), this.#show()));
-    const takeOver = (): void => this.#note((ledger) => (ledger.tab = this.#id));
-    document.addEventListener('visibilitychange', () => document.hidden || takeOver(), { signal });
-    addEventListener('focus', takeOver, { signal });
+    signal.addEventListener('abort', () => this.#stop());
+    this.#kept.watch(() => void this.#note(), signal);
+    const onAttention = (): void => {
+      if (!document.hidden) void this.#takeOver();
+    };
+    document.addEventListener('visibilitychange', onAttention, { signal });
+    addEventListener('focus', () => void this.#takeOver(), { signal });
     this.#show();
-    takeOver();
-    for (; !signal.aborted; await sleep(POLL_MS)) {
-      const isWatched = this.#tab !== null || (this.#kept.contents.size > 0 && !document.hidden);
-      if (isWatched && (++this.#quietPolls < QUIET_POLLS || this.#quietPolls % QUIET_POLLS === 0)) await this.#poll();
+    await this.#takeOver();
+    while (!signal.aborted) {
+      if (this.#isPollDue()) await this.#poll();
+      await sleep(POLL_MS);
     }
   }
 
-  /** Ask for consent unless the visitor has given it, and keep the examples. Return whether they are kept. */
-  async add(noun: string, examples: readonly Keepable[]): Promise<boolean> {
-    const { gateway, FedbusError } = this.owner;
-    const { run, started_at: runStart } = this.#run;
-    const [{ open }] = await Promise.all([gateway.runs(true), this.#poll(), this.#store((ledger) => ledger)]);
-    const line = open.find((line) => line.run === run && line.started_at === runStart);
-    const asked = line && (await gateway.agreement([line], { run, noun }));
-    if (!asked) throw new FedbusError('no_run', `the run ${run} ${line ? 'waits for its helpers' : 'is over'}`);
-    const agreement = { ...asked, offer: offerFor(asked) };
-    const hasAgreed =
-      this.#kept.contents.size > 0 && JSON.stringify(agreement) === JSON.stringify(this.#kept.ledger?.agreement);
+  /**
+   * Ask for consent unless the visitor has given it, and keep the examples. Return whether they are kept. `open` are the
+   * gateway's open runs now.
+   */
+  async add(noun: string, examples: readonly Keepable[], open: readonly RunLine[]): Promise<boolean> {
+    const [agreement] = await Promise.all([this.#agreement(noun, open), this.#edit()]);
+    const hasAgreed = this.#kept.contents.size > 0 && isEqual(agreement, this.#kept.ledger?.agreement);
+    const polled = this.#poll();
     if (!hasAgreed && !(await this.owner.ask(agreement.offer))) return false;
-    await this.#store((ledger) => {
-      const entries = new Map(ledger?.entries.map((entry) => [entry.id, entry]));
-      for (const { id, label, index } of examples) {
-        const same = entries.get(id);
-        // The same example counts anew only with another label.
-        if (same?.index === index) continue;
-        entries.set(id, { id, label, index, rounds: [], countedIn: null, wasWrong: same?.wasWrong ?? null });
-      }
-      if (entries.size > MAX_KEPT) {
-        throw new FedbusError('examples', `a browser keeps at most ${MAX_KEPT} examples`, 'Delete some.');
-      }
-      const first = { runStart, name: secretName(), judged: 0, corrected: 0 };
-      return { ...(ledger ?? first), agreement, tab: this.#id, entries: [...entries.values()] };
-    }, examples);
+    // Only a full browser waits for the poll, which may show that some examples can go.
+    if (this.#kept.contents.size + examples.length > MAX_KEPT) await polled;
+    await this.#store((before) => this.#withExamples(before, agreement, examples), examples);
     return true;
   }
 
   /** Delete one example, or all. */
   forget(id?: string): Promise<void> {
-    return this.#store(
-      (ledger) => ledger && { ...ledger, entries: ledger.entries.filter((entry) => entry.id !== (id ?? entry.id)) },
-    );
+    return this.#edit((ledger) => {
+      const unwanted = ledger.entries.filter((entry) => entry.id === (id ?? entry.id));
+      deleteEntries(ledger, unwanted);
+    });
   }
 
-  async #poll(): Promise<void> {
-    const before = JSON.stringify(this.model);
-    this.model = await this.owner.gateway.model(this.#run.run).catch(() => this.model);
-    if (JSON.stringify(this.model) !== before) this.#quietPolls = 0;
-    this.#steer();
+  #stop(): void {
+    this.#courier.close();
+    this.#show();
   }
 
-  /** Read the ledger again, and edit it if there is one. A failure stops the client. */
-  #note(edit?: (ledger: Ledger) => unknown): void {
-    this.#store((ledger) => ledger && (edit?.(ledger), ledger)).catch(this.owner.fail);
+  // The ledger
+
+  async #agreement(noun: string, open: readonly RunLine[]): Promise<Agreement> {
+    const { gateway, FedbusError } = this.owner;
+    const { run, started_at } = this.#run;
+    const line = open.find((each) => each.run === run && each.started_at === started_at);
+    if (line === undefined) throw new FedbusError('no_run', `the run ${run} is over`);
+    const asked = await gateway.agreement([line], { run, noun });
+    if (asked === null) throw new FedbusError('no_run', `the run ${run} waits for its helpers`);
+    return { ...asked, offer: offerFor(asked, this.#rule.sendsClassSums) };
+  }
+
+  #withExamples(before: Ledger | null, agreement: Agreement, examples: readonly Keepable[]): Ledger {
+    const empty = { runStart: this.#run.started_at, name: secretName(), entries: [], judged: 0, corrected: 0 };
+    const ledger: Ledger = { ...(before ?? empty), agreement, tab: this.#tabId };
+    addEntries(ledger, examples);
+    const excess = Math.max(0, ledger.entries.length - MAX_KEPT);
+    const dispensable = this.#rule.dispensable(ledger);
+    if (dispensable.length < excess) {
+      throw new this.owner.FedbusError('examples', `a browser keeps at most ${MAX_KEPT} examples`, 'Delete some.');
+    }
+    deleteEntries(ledger, dispensable.slice(0, excess));
+    return ledger;
+  }
+
+  /** Make this the only tab of the browser that sends. */
+  #takeOver(): Promise<void> {
+    return this.#note((ledger) => {
+      ledger.tab = this.#tabId;
+    });
+  }
+
+  /** Edit the ledger on behalf of no caller. So a failure stops the client. */
+  #note(edit?: Edit): Promise<void> {
+    return this.#edit(edit).catch(this.owner.fail);
+  }
+
+  /** Read the ledger again, and edit it if there is one. */
+  #edit(edit?: Edit): Promise<void> {
+    return this.#store((ledger) => {
+      if (ledger !== null) edit?.(ledger);
+      return ledger;
+    });
   }
 
   /** Change what is kept after all earlier changes, and act on the result. */
-  #store(edit: (ledger: Ledger | null) => Ledger | null, added?: readonly Keepable[]): Promise<void> {
+  #store(change: (ledger: Ledger | null) => Ledger | null, added?: readonly Keepable[]): Promise<void> {
     const { FedbusError } = this.owner;
-    this.#unfinished += 1;
     const store = async (): Promise<void> => {
       try {
-        await this.#kept.change(edit, added);
-        if (this.#terms) this.#claimed = await usedRounds(this.#terms);
+        await this.#kept.change(change, added);
+        await this.#rule.refresh(this.#kept.ledger);
       } catch (error) {
         if (error instanceof FedbusError) throw error;
         throw new FedbusError('storage', `the browser cannot store data (${error})`, 'Allow it, or free some space.');
       } finally {
-        this.#unfinished -= 1;
+        this.#openChanges -= 1;
       }
       this.#quietPolls = 0;
       this.#steer();
     };
-    return (this.#changes = this.#changes.then(store, store));
+    this.#openChanges += 1;
+    const stored = this.#lastChange.then(store, store);
+    this.#lastChange = stored;
+    return stored;
   }
 
-  get #isBusy(): boolean {
-    return this.#tab !== null && (this.#tab.view.current !== null || this.#tab.view.uploads.length > 0);
+  // The rounds
+
+  #isPollDue(): boolean {
+    const isWatched = this.#kept.contents.size > 0 && !document.hidden;
+    if (!isWatched && this.#need === 'none') return false;
+    this.#quietPolls += 1;
+    return this.#quietPolls < QUIET_POLLS || this.#quietPolls % QUIET_POLLS === 0;
   }
 
-  /** The terms of a protected run. Their limit also holds for a visitor who has deleted their examples. */
-  get #terms(): Terms | null {
-    const offer = offerOf(this.#run, readStatement);
-    return this.#kept.ledger?.agreement.own!.terms ?? (offer.state === 'open' ? offer.terms : null);
+  async #poll(): Promise<void> {
+    try {
+      const model = await this.owner.gateway.model(this.#run.run);
+      const { ledger } = this.#kept;
+      const edits = ledger ? await this.#rule.review(ledger, model) : [];
+      for (const edit of edits) await this.#note(edit);
+      if (!isEqual(model, this.model)) this.#quietPolls = 0;
+      this.model = model;
+      this.#hasPollFailed = false;
+    } catch {
+      this.#hasPollFailed = true;
+    }
+    this.#steer();
   }
 
-  /** What a protected run's terms say about training in the open round. */
-  get #claim(): ReturnType<typeof decideClaim> {
-    const terms = this.#terms;
-    return terms ? decideClaim(this.#claimed, this.model.places?.round ?? 0, terms) : 'granted';
-  }
-
-  /** Have a tab ask for a place exactly while there is something to train. */
-  #steer(): void {
-    if (this.#unfinished > 0) return;
+  get #need(): Need {
     const { ledger } = this.#kept;
-    const isOurs = ledger?.tab === this.#id && !this.#session.aborted;
-    if (!isOurs || (this.#isBusy && this.#ofBatch(ledger).includes(undefined))) this.#endTab();
-    if (isOurs && !this.#isBusy) {
-      const batch = nextEntries(ledger.entries, this.#claim === 'spent' ? 0 : (this.model.places?.max_examples ?? 0));
-      if (batch.length === 0) this.#endTab();
-      else this.#offer(ledger, batch);
+    const { places } = this.model;
+    return ledger && places ? this.#rule.need(ledger, places) : 'none';
+  }
+
+  /** Have the courier ask for a place exactly while there is something to send. */
+  #steer(): void {
+    if (this.#openChanges > 0) return;
+    const courier = this.#courier;
+    const { ledger } = this.#kept;
+    const isInCharge = ledger?.tab === this.#tabId && ledger.entries.length > 0 && !this.#session.aborted;
+    if (!isInCharge || isOutdated(courier.load, ledger)) courier.close();
+    if (isInCharge && courier.load === null) {
+      const need = this.#need;
+      if (need === 'now') courier.ask();
+      else courier.rest(need === 'later' ? Infinity : this.#rule.lingerMs);
     }
     this.#show();
   }
 
-  /** Return the ledger's entry for each example of a batch, or undefined if it was deleted or has another label. */
-  #ofBatch({ entries }: Ledger, batch = this.#batch): (Entry | undefined)[] {
-    return batch.map(({ id, index }) => entries.find((entry) => entry.id === id && entry.index === index));
+  // One place
+
+  #openTab(listeners: VisitListeners): Visit {
+    const { gateway } = this.owner;
+    const { name, agreement } = this.#kept.ledger!;
+    // Measuring the device would take longer than the sums of a few examples.
+    const settings = { ...this.owner.settings, isVisitor: true, skipsMeasuring: this.#rule.sendsClassSums };
+    const options = { ...this.owner.options, name };
+    const tab = new Visit(settings, options, gateway, this.survey, this.#courier.updates, listeners);
+    tab.follow(agreement.policy);
+    return tab;
   }
 
-  #offer({ name, agreement, judged, corrected }: Ledger, batch: readonly Entry[]): void {
-    const { settings, options, gateway } = this.owner;
-    if (this.#tab === null) {
-      const onState = (state: VisitState): void => this.#onState(state);
-      this.#tab = new Visit(
-        { ...settings, isVisitor: true },
-        { ...options, name },
-        gateway,
-        this.survey,
-        this.#updates,
-        { onState },
-      );
-      this.#tab.follow(agreement.policy);
-    }
-    const tab = this.#tab;
-    if (JSON.stringify(batch) !== JSON.stringify(this.#batch)) {
-      this.#batch = structuredClone(batch);
-      tab.trainOn({
-        ...agreement.own!,
-        isPublic: true,
-        shard: joinShards(batch.map(({ id }) => this.#kept.contents.get(id)!.shard)),
-        labels: batch.map(({ index }) => index),
-        verdicts: { wasWrong: batch.map(({ wasWrong }) => wasWrong), judged, corrected },
-      });
-    }
-    if (!tab.view.running && this.#claim === 'granted') tab.start();
+  #load(round: number): Load | null {
+    const { ledger, contents } = this.#kept;
+    const { places } = this.model;
+    if (ledger === null || places === null) return null;
+    const entries = structuredClone(this.#rule.batch(ledger, { ...places, round }));
+    if (entries.length === 0) return null;
+    const { judged, corrected } = ledger;
+    const own = {
+      ...ledger.agreement.own!,
+      isPublic: true,
+      sendsClassSums: this.#rule.sendsClassSums,
+      shard: joinShards(entries.map(({ id }) => contents.get(id)!.shard)),
+      labels: entries.map(({ index }) => index),
+      verdicts: { wasWrong: entries.map(({ wasWrong }) => wasWrong), judged, corrected },
+    };
+    return { entries, own };
   }
 
-  #onState({ phase, error, ...state }: VisitState): void {
-    // The ledger says which of two tabs continues.
-    if (error?.code === 'replaced') return this.#endTab();
-    if (phase === 'failed') return this.owner.show({ phase, error });
-    const { current, shown, running } = this.#tab!.view;
-    // The next request must wait until the examples of this place are counted.
-    if (current !== null && running) return this.#tab!.pause();
-    const isAccepted = state.updates! > this.#updates;
-    this.#updates = state.updates!;
-    if (shown?.stage === 'uploading' && this.#isBusy && current === null && shown !== this.#sent) this.#noteSent(shown);
-    else if (isAccepted) this.#noteAccepted();
-    else if (!running && !this.#isBusy) this.#note();
-    this.owner.show({ ...state, ...((error || isAccepted) && { error }) });
-    if (this.#unfinished === 0) this.#show();
-  }
-
-  #noteSent(sent: ActiveTask): void {
-    const batch = this.#batch;
-    this.#sent = sent;
-    this.#note((ledger) => {
-      for (const [at, entry] of this.#ofBatch(ledger, batch).entries()) {
-        const wasWrong = sent.predictions[at] !== batch[at]!.index;
-        if (batch[at]!.wasWrong === null) {
-          ledger.judged += 1;
-          ledger.corrected += Number(wasWrong);
-        }
-        if (entry === undefined) continue;
-        entry.rounds = [...new Set(entry.rounds).add(sent.task.round)];
-        entry.wasWrong ??= wasWrong;
-      }
+  /** Check and note an update in one transaction, so that no other tab can send its examples in between. */
+  async #record(update: Update, load: Load, predictions: readonly number[]): Promise<boolean> {
+    let isAllowed = false;
+    await this.#note((ledger) => {
+      if (ledger.tab !== this.#tabId || isOutdated(load, ledger)) return;
+      isAllowed = entriesOf(ledger, load.entries).every((entry) => this.#rule.maySend(ledger, entry, update.round));
+      if (!isAllowed) return;
+      noteUse(ledger, load.entries, update.round, predictions);
+      this.#rule.noteSent(ledger, update);
     });
+    // A transaction that has failed ends the session.
+    return isAllowed && !this.#session.aborted;
   }
 
-  #noteAccepted(): void {
-    const [batch, { round }] = [this.#batch, this.#sent!.task];
-    this.#note((ledger) => this.#ofBatch(ledger, batch).forEach((entry) => entry && (entry.countedIn ??= round)));
+  async #onReturn(accepted: Update | null): Promise<void> {
     // The number of missing visitors must not include this one, so nothing is shown before the poll.
-    this.#unfinished += 1;
-    void this.#poll().then(() => ((this.#unfinished -= 1), this.#steer()));
+    this.#awaitedPolls += 1;
+    const noted = this.#note((ledger) => {
+      if (accepted) this.#rule.noteAccepted(ledger, accepted);
+    });
+    await Promise.all([noted, this.#poll()]);
+    this.#awaitedPolls -= 1;
+    this.#steer();
   }
 
-  #endTab(): void {
-    this.#tab?.end();
-    this.#tab = null;
-    this.#batch = [];
+  // The display
+
+  #onState(state: Partial<VisitState>): void {
+    this.owner.show(state);
+    if (this.#openChanges === 0) this.#show();
+  }
+
+  get #activity(): Activity {
+    if (this.#hasPollFailed || this.#courier.hasLostConnection) return 'offline';
+    return this.#courier.load !== null || this.#courier.isConnecting ? 'sending' : 'queued';
+  }
+
+  get #phase(): Phase {
+    if (!this.model.is_open) return 'finished';
+    if (this.#courier.load !== null) return 'training';
+    return this.#courier.isConnecting ? 'connecting' : 'waiting';
   }
 
   #show(): void {
-    const { round, places, is_open } = this.model;
-    const entries = this.#kept.ledger?.entries ?? [];
-    const isSpent = this.#claim === 'spent';
-    const state = {
-      text: this.#isBusy ? 'Your device is training the model…' : statusOf(entries, this.model, isSpent),
-      examples: entries.map(({ id, label, countedIn }) => {
-        const { example } = this.#kept.contents.get(id)!;
-        return {
-          id,
-          label,
-          counted: countedIn !== null,
-          example: example instanceof ArrayBuffer ? pictureOf(example) : example,
-        };
-      }),
-      missing: places ? places.count - places.taken : 0,
-      model: round,
-      open: is_open && !isSpent,
-    };
-    if (JSON.stringify(state) !== JSON.stringify(this.#shown)) this.#shown = state;
-    const isConnecting = this.#tab?.state === 'connecting';
-    const phase = !is_open ? 'finished' : this.#isBusy ? 'training' : isConnecting ? 'connecting' : 'waiting';
-    this.owner.show({ visitor: this.#shown, ...(!this.#session.aborted && { phase }) });
+    const state = describe(this.#kept, this.#rule, this.model, this.#activity);
+    if (this.#awaitedPolls > 0 && state.status.model !== null) return;
+    if (!isEqual(state, this.#shown)) this.#shown = state;
+    const visitor = this.#shown;
+    this.owner.show(this.#session.aborted ? { visitor } : { visitor, phase: this.#phase });
   }
 }
 
-/** Pictures are stored as bytes, because Safari's private windows store no Blob. */
-const pictures = new WeakMap<ArrayBuffer, Blob>();
-const pictureOf = (bytes: ArrayBuffer): Blob =>
-  pictures.get(bytes) ?? pictures.set(bytes, new Blob([bytes])).get(bytes)!;
+/** Return whether an example of a load has been deleted, or has got another label. */
+const isOutdated = (load: Load | null, ledger: Ledger): boolean =>
+  load !== null && entriesOf(ledger, load.entries).length < load.entries.length;

@@ -35,6 +35,8 @@ export const ORT_TRAINING = 'ort-training';
 export const STEP = 'step';
 /** Most updates in which a page trains one example. */
 export const VISITOR_ROUNDS = 3;
+/** Updates of a visitor in a round, for each example. */
+export const UPDATES_PER_EXAMPLE = 2;
 /** Most repeated examples in one step. */
 export const MAX_JOINED = 20;
 /** The set of files with the frozen layers of a ViT for the page's own kernels. */

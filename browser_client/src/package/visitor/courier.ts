@@ -1,0 +1,141 @@
+/** Takes a visitor's examples to the gateway, one place at a time. It owns the engine and the connection. */
+import type { ActiveTask } from '../../gateway/client';
+import type { GatewayMessage } from '../../tab/tab_client';
+import type { OwnExamples } from '../../training/own_examples';
+import type { Visit, VisitListeners, VisitState } from '../visit';
+import type { Entry } from './kept';
+import type { Update } from './rule';
+
+/** The examples of one update: as the ledger had them, and as the worker takes them. */
+export interface Load {
+  readonly entries: readonly Entry[];
+  readonly own: OwnExamples;
+}
+
+/** The visitor for whom a courier works. */
+export interface Sender {
+  open(listeners: VisitListeners): Visit;
+  /** Return the examples for a place of this round. Null gives the place back. */
+  load(round: number): Load | null;
+  /** Store that an update leaves. Resolve with false if it must not. */
+  record(update: Update, load: Load, predictions: readonly number[]): Promise<boolean>;
+  /** Called when a place is over, with its update if the gateway has accepted one. */
+  onReturn(accepted: Update | null): void;
+  onState(state: Partial<VisitState>): void;
+}
+
+type State =
+  /** The courier has neither a place nor a request for one. */
+  | { readonly name: 'resting' }
+  | { readonly name: 'asking' }
+  | { readonly name: 'computing'; readonly load: Load }
+  | { readonly name: 'uploading'; readonly load: Load; readonly update: Update };
+
+export class Courier {
+  #state: State = { name: 'resting' };
+  #tab: Visit | null = null;
+  #closing: ReturnType<typeof setTimeout> | undefined;
+  /** The number of accepted updates. */
+  updates = 0;
+
+  constructor(private readonly sender: Sender) {}
+
+  /** The examples of the place that the courier has, if any. */
+  get load(): Load | null {
+    return 'load' in this.#state ? this.#state.load : null;
+  }
+
+  get isAsking(): boolean {
+    return this.#state.name === 'asking';
+  }
+
+  get isConnecting(): boolean {
+    return this.#tab?.state === 'connecting';
+  }
+
+  get hasLostConnection(): boolean {
+    return this.#tab?.view.connection === 'waiting';
+  }
+
+  /** Ask for one place. */
+  ask(): void {
+    if (this.#state.name !== 'resting') return;
+    this.#stayOpen();
+    this.#tab ??= this.sender.open({
+      onMessage: (message) => this.#onMessage(message),
+      mayUpload: (task, sha256) => this.#mayUpload(task, sha256),
+      onState: (state) => this.#onState(state),
+    });
+    this.#state = { name: 'asking' };
+    this.#tab.askForPlace();
+  }
+
+  /** Ask for no place, and close after so many milliseconds. */
+  rest(lingerMs: number): void {
+    // Only the end of its connection withdraws a request.
+    if (this.isAsking || lingerMs === 0) this.close();
+    else if (lingerMs === Infinity) this.#stayOpen();
+    else if (this.#tab !== null) this.#closing ??= setTimeout(() => this.close(), lingerMs);
+  }
+
+  /** Give back any place, and end the engine and the connection. */
+  close(): void {
+    this.#stayOpen();
+    this.#tab?.end();
+    this.#tab = null;
+    this.#state = { name: 'resting' };
+  }
+
+  #stayOpen(): void {
+    clearTimeout(this.#closing);
+    this.#closing = undefined;
+  }
+
+  /** Choose the examples only now, so that those go along which were added during the wait. */
+  #onMessage(message: GatewayMessage): void {
+    if (message.type !== 'assignment' || !this.isAsking) return;
+    const load = this.sender.load(message.task.round);
+    if (load === null) return this.#giveUp();
+    this.#tab!.trainOn(load.own);
+    this.#state = { name: 'computing', load };
+  }
+
+  async #mayUpload({ task, predictions }: ActiveTask, sha256: string): Promise<boolean> {
+    const computing = this.#state;
+    if (computing.name !== 'computing') return false;
+    const { load } = computing;
+    const answers = load.entries.map(({ id, index }) => ({ id, index }));
+    const update = { round: task.round, place: task.user, sha256, answers };
+    const isRecorded = await this.sender.record(update, load, predictions);
+    if (this.#state !== computing) return false;
+    if (isRecorded) this.#state = { name: 'uploading', load, update };
+    else this.#giveUp();
+    return isRecorded;
+  }
+
+  #giveUp(): void {
+    this.close();
+    this.sender.onReturn(null);
+  }
+
+  #onState({ phase, error, ...progress }: VisitState): void {
+    // The ledger says which of two tabs continues.
+    if (error?.code === 'replaced') return this.close();
+    if (phase === 'failed') return this.sender.onState({ phase, error });
+    const { current, uploads, running } = this.#tab!.view;
+    // A running tab would ask for the next place by itself. Pausing calls this method again.
+    if (current !== null && running) return this.#tab!.pause();
+    const isAccepted = progress.updates! > this.updates;
+    this.updates = progress.updates!;
+    const hasTask = current !== null || uploads.length > 0;
+    if (this.load !== null && !hasTask) this.#return(isAccepted);
+    // A problem stays on display until an update gets through.
+    this.sender.onState(error || isAccepted ? { ...progress, error } : progress);
+  }
+
+  #return(isAccepted: boolean): void {
+    const update = this.#state.name === 'uploading' ? this.#state.update : null;
+    this.#state = { name: 'resting' };
+    this.sender.onReturn(isAccepted ? update : null);
+  }
+}

@@ -1,0 +1,121 @@
+/**
+ * Does a task of a run with class sums, from which the server solves for a linear head. agents/core/heads has the method,
+ * and docs/protocol.md the order of the values.
+ */
+import { CheckError } from '../schemas/checks';
+import type { Engine } from './engine';
+import { Features } from './features';
+import type { TaskType } from './kind';
+import { selectExamples } from './selection';
+import type { OnProgress, TaskInputs, TaskResult } from './task';
+
+/** Sums over examples. An example's direction is its input of the head, scaled to length 1. */
+export class ClassSums {
+  /** The update. The other arrays are its parts, in this order. */
+  readonly values: Float64Array;
+  readonly #counts: Float64Array;
+  readonly #directions: Float64Array;
+  readonly #length: Float64Array;
+  /** The upper triangle of the directions' Gram matrix, row by row. Empty if the update has no room for it. */
+  readonly #gram: Float64Array;
+
+  /** Throws CheckError unless an update of `size` values fits a head with so many classes and inputs. */
+  constructor(
+    size: number,
+    classes: number,
+    private readonly width: number,
+  ) {
+    const lengthAt = classes + classes * width;
+    const gramAt = lengthAt + 1;
+    if (size !== gramAt && size !== gramAt + (width * (width + 1)) / 2) {
+      throw new CheckError(`spec: ${size} sums do not fit a head with ${classes} classes and ${width} inputs`);
+    }
+    this.values = new Float64Array(size);
+    this.#counts = this.values.subarray(0, classes);
+    this.#directions = this.values.subarray(classes, lengthAt);
+    this.#length = this.values.subarray(lengthAt, gramAt);
+    this.#gram = this.values.subarray(gramAt);
+  }
+
+  get hasGram(): boolean {
+    return this.#gram.length > 0;
+  }
+
+  /** Add one example. Throws CheckError if the head does not have its class. */
+  add(features: Float32Array, label: number): void {
+    if (this.#counts[label] === undefined) throw new CheckError(`task: the model has no class ${label}`);
+    const length = Math.sqrt(features.reduce((sum, value) => sum + value * value, 0));
+    const direction = Float64Array.from(features, (value) => (length === 0 ? 0 : value / length));
+    this.#counts[label] += 1;
+    this.#length[0]! += length;
+    const ofClass = this.#directions.subarray(label * this.width);
+    for (let at = 0; at < this.width; at++) ofClass[at]! += direction[at]!;
+    if (this.hasGram) this.#addProducts(direction);
+  }
+
+  #addProducts(direction: Float64Array): void {
+    const gram = this.#gram;
+    let at = 0;
+    for (let row = 0; row < direction.length; row++) {
+      const factor = direction[row]!;
+      for (let column = row; column < direction.length; column++) gram[at++]! += factor * direction[column]!;
+    }
+  }
+}
+
+/** Predict all examples, and sum up the labelled ones. Throws CheckError if task, examples and model do not fit. */
+export async function sumClasses(
+  inputs: TaskInputs,
+  taskType: TaskType,
+  engine: Engine,
+  onProgress: OnProgress,
+): Promise<TaskResult> {
+  const { task, spec, shard } = inputs;
+  if (shard.count !== task.labels.length || shard.count === 0) {
+    throw new CheckError(`task: ${task.labels.length} labels for ${shard.count} examples`);
+  }
+  const started = performance.now();
+  await engine.begin(inputs.base, spec.learning_rate);
+  const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
+  const encoder = new Features(engine, inputs.layers ?? null, shard, atOnce, async () => undefined);
+  const predictions: number[] = [];
+  const counts = { mismatched_images: 0, trained_images: 0 };
+  let sums: ClassSums | undefined;
+  for (let start = 0; start < shard.count; start += atOnce) {
+    const labels = task.labels.slice(start, start + atOnce);
+    const end = start + labels.length;
+    const features = await encoder.compute(start, end);
+    const outputs = await engine.predict(features, labels.length);
+    const width = features.length / labels.length;
+    sums ??= emptySums(inputs, outputs.length / labels.length, width);
+    for (const [at, label] of labels.entries()) {
+      if (label === null) continue;
+      sums.add(features.subarray(at * width, (at + 1) * width), label);
+      counts.trained_images += 1;
+    }
+    const predicted = taskType.predictions(outputs, labels.length);
+    predictions.push(...predicted);
+    counts.mismatched_images += selectExamples(predicted, labels, 'mismatched').length;
+    const share = end / shard.count;
+    await onProgress({ phase: 'predict', images_seen: end, ...counts, loss: null, share }, predictions);
+  }
+  return {
+    delta: new Float32Array(0),
+    sums: sums!.values,
+    state: null,
+    metrics: {
+      predictions,
+      examples: counts.trained_images,
+      ...counts,
+      predict_s: (performance.now() - started) / 1000,
+      platform: 'browser',
+    },
+  };
+}
+
+function emptySums({ task, spec }: TaskInputs, classes: number, width: number): ClassSums {
+  const sums = new ClassSums(spec.sums, classes, width);
+  // The Gram matrix of a few examples would let the server take a masked sum apart.
+  if (sums.hasGram && task.shard === null) throw new CheckError('spec: a visitor sends no Gram matrix');
+  return sums;
+}
