@@ -21,6 +21,7 @@ describe('the connection', () => {
         speed: 20,
         methods: true,
         protection: true,
+        class_sums: true,
       },
     ]);
     expect(connection.state).toBe('open');
