@@ -13,6 +13,7 @@ from typing import Any
 from fedbus.agents.core.rounds.protected_settings import with_same_noise
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.rounds.visitor_settings import with_places
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundClosed,
@@ -91,6 +92,9 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     """
     changes = await with_sites_of(bus, started, config_names(changes))
     run_models = await find_models(bus, started)
+    if changes.get("strategy", started.config.strategy) == CLASS_SUMS:
+        _check_new_sums(started, choice)
+        choice = 0
     # The result of a fit depends only on the rows, so its successor is the same study from its beginning.
     number = run_models.pick(0 if started.config.fit else choice)
     model, scored = run_models.models[number], run_models.scores.get(number)
@@ -110,6 +114,15 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     notes = what_begins_anew(started.config, file.config)
     notes += map(withdrawal_warning, sorted(await withdrawn_sites_in(bus, started, number)))
     return Successor(started.run, number, scored, warning, file, tuple(notes))
+
+
+def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
+    """Refuse a successor with class sums that would lose what was learned. Only visitors do not send again."""
+    if choice or (choice is None and started.config.visitors):
+        raise RunFileError(
+            f"a run with class sums begins without any answer, so it cannot continue a model of {started.run}",
+            hint="add --round 0 to begin anew with the same settings, or choose another `strategy`",
+        )
 
 
 async def with_sites_of(bus: EventBus, started: RunStarted, changes: Settings) -> dict[str, Any]:
@@ -244,6 +257,11 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         )
     check_on_server(started)
     changes = config_names(changes)
+    if CLASS_SUMS in (started.config.strategy, changes.get("strategy")):
+        raise RunFileError(
+            "a fork cannot have class sums, because their result depends only on the examples",
+            hint=f"start a new run: fedbus run start --from {started.run}",
+        )
     if "sources" in changes:
         raise RunFileError(
             f"a fork keeps the data of {started.run}",

@@ -146,6 +146,8 @@ async def _read_parts(bus: EventBus, started: RunStarted) -> _Parts:
 async def _open_visitor_run(bus: EventBus, run: str) -> RunStarted:
     started = await find_run(bus, run)
     hint = f"start another run: fedbus run start --from {run} --round N"
+    if started.config.has_class_sums:
+        hint = f"export any of its models: fedbus model export {run} --round N --out FOLDER"
     if started.config.visitors is None:
         raise RoundRefusedError(f"{run} has no visitors", hint=hint)
     if ended := await end_of(bus, run):

@@ -86,17 +86,14 @@ METRICS = results.UpdateMetrics(
 )
 LINE = fits.Characteristic(column=TEXT[:200], level=TEXT[:200], rows=results.LARGEST_COUNT, mean=LARGE, deviation=LARGE)
 GROUP = fits.CalibrationGroup(outcome=49, rows=results.LARGEST_COUNT, predicted=LARGE, observed=LARGE)
+HEAD = dict.fromkeys(("answers", "trusted", "doubted"), results.LARGEST_COUNT) | {"first_removable": 1_000_000}
+FIRST_HEAD = class_sums.FirstHead(**HEAD, classes=results.LARGEST_COUNT, features=results.LARGEST_COUNT)
 FIELDS: dict[str, Any] = {
     "fit": fits.FitProgress(sums=fits.MAX_SUMS, result=REF, begins_again=True),
     "sums": fits.MAX_SUMS,
-    "head": class_sums.HeadCounts(
-        answers=results.LARGEST_COUNT,
-        trusted=results.LARGEST_COUNT,
-        doubted=results.LARGEST_COUNT,
-        first_removable=1_000_000,
-    ),
+    "head": class_sums.HeadCounts(**HEAD),
     "without": class_sums.Removal(
-        rounds=(1_000_000,) * class_sums.MAX_REMOVED, visitors=(NAME,) * class_sums.MAX_REMOVED, after=1_000_000
+        rounds=(1_000_000,) * class_sums.MAX_REMOVED, visitors=(NAME,) * class_sums.MAX_REMOVED
     ),
     "calibration": (GROUP,) * (fits.CALIBRATION_GROUPS * fits.MAX_FIT_CLASSES),
     "description": fits.RowsDescription(
@@ -179,7 +176,7 @@ FIELDS: dict[str, Any] = {
 }
 REAL_USER = {"examples": results.LARGEST_COUNT, "problem": "unreadable_column"}
 SPECIAL: dict[str, dict[str, Any]] = {
-    "run.started": {"base_model": REF},
+    "run.started": {"base_model": REF, "head": FIRST_HEAD},
     "round.started": {"base_model": REF},
     "round.planned": {"base_model": REF},
     "update.submitted": {"base_model": "f" * 64},
