@@ -207,8 +207,8 @@ async def privacy(page: Page) -> None:
 
 async def new_run(page: Page) -> None:
     """Fill in the form for a new run."""
-    await go(page, "new")
-    await page.get_by_text("More settings").click()
+    await go(page, "new/try")
+    await page.get_by_text("All settings").click()
     await page.get_by_label("Name").fill("market")
     await page.get_by_label("Users", exact=True).fill("40")
     await page.get_by_label("Rounds", exact=True).fill("6")
@@ -218,7 +218,7 @@ async def new_run(page: Page) -> None:
 
 async def own_data(page: Page) -> None:
     """Upload a table for a new run, and show what fedbus has understood."""
-    await go(page, "new")
+    await go(page, "new/try")
     draw = random.Random(3)
     rows = "".join(
         f"{1000 + row},{draw.randrange(29, 78)},{draw.choice(('yes', 'no'))},{draw.choice(('none', 'mild', 'strong'))},"

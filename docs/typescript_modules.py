@@ -171,6 +171,8 @@ MODULES = {
         "What the settings of a run mean. Each is named by its path in `run.started`.",
         constants={
             "SETTING_HELP": ("The meaning of each setting.", {each.path: each.help for each in SETTINGS}),
+            "SETTING_LABELS": ("The name of each setting in the form.", {each.path: each.label for each in SETTINGS}),
+            "SETTING_GROUPS": ("The heading above each setting.", {each.path: each.group for each in SETTINGS}),
             "SETTING_KEYS": (
                 "The key in a run file, where it differs.",
                 {each.path: each.key for each in SETTINGS if each.key != each.path},

@@ -84,7 +84,7 @@ async def test_demo_dashboard_python_and_files_train_the_same_model(
         async with launched("--disable-gpu") as browser:
             page = await browser.new_page()
             await page.goto(bus.dashboard.replace("#/?", f"#/new?data={entry['id']}&"))
-            await page.get_by_text("More settings").click()
+            await page.get_by_text("All settings").click()
             await expect(page.get_by_label("Strategy", exact=True)).to_have_value("fedavg")
             await page.get_by_label("Train as fedbus demo does").check()
             await page.get_by_label("Rounds", exact=True).fill("2")

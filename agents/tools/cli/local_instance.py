@@ -36,6 +36,8 @@ from fedbus.bus.schemas.payload import OPERATOR
 
 CONNECT_S = 2.0
 """Seconds to wait until the gateway accepts a connection."""
+DEMO_REPORTS = "runs/demo-*/report.html"
+"""Where ``fedbus demo`` writes its reports by default."""
 
 
 class NoFedbusHereError(FedbusError):
@@ -87,6 +89,8 @@ def env(
 
 def dashboard(store: Store = DEFAULT_STORE) -> None:
     """Print the address of the dashboard with its access token. Exit with 1 if the gateway does not run."""
+    if read_connection(store) is None and (demo := _about_last_demo()):
+        raise NoFedbusHereError(f"no fedbus is running in this folder{demo}", hint="for new runs, start fedbus up")
     instance = _find_instance(store)
     url = instance.gateway_url or DEFAULT_GATEWAY_URL
     typer.echo(instance.page())
@@ -96,8 +100,17 @@ def dashboard(store: Store = DEFAULT_STORE) -> None:
         socket.create_connection((parts.hostname or "", port), timeout=CONNECT_S).close()
     except (OSError, ValueError):
         raise GatewayUnreachableError(
-            f"no gateway is running at {url}", hint="start fedbus up, or fedbus agent gateway if only that is missing"
+            f"no gateway is running at {url}{_about_last_demo()}",
+            hint="start fedbus up, or fedbus agent gateway if only that is missing",
         ) from None
+
+
+def _about_last_demo() -> str:
+    """Return a clause that points to the newest report of a demo in this folder, or an empty text."""
+    report = max(Path().glob(DEMO_REPORTS), key=lambda path: path.stat().st_mtime, default=None)
+    return (
+        f"; the last demo has ended, and its report has the same views: {report.absolute().as_uri()}" if report else ""
+    )
 
 
 def _find_instance(store: Path) -> InstanceInfo:

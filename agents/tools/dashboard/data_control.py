@@ -46,13 +46,13 @@ class DataControl:
         self.folder = DataFolder(settings)
         self._may_manage_runs = may_manage_runs
         self._settings = settings
-        self._jobs = DataJobs()
+        self.jobs = DataJobs()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """For each upload in use, because the methods of ``DataFolder`` may not overlap."""
 
     def running(self) -> AbstractAsyncContextManager[object]:
         """Prepare data until the block ends."""
-        return background(self._jobs.run())
+        return background(self.jobs.run())
 
     async def listing(self, _: Request) -> Response:
         """Return the stored data, the limits, and why no files can be stored, if that is so."""
@@ -105,7 +105,7 @@ class DataControl:
                 entry = await asyncio.to_thread(self.folder.complete, entry.id)
             entry = await asyncio.to_thread(self.folder.update, entry, options=new.options)
             folder = self.folder.folder(entry.id)
-            await self._jobs.add(entry.id, JobRequest(folder=folder, name=entry.name, options=new.options))
+            await self.jobs.add(entry.id, JobRequest(folder=folder, name=entry.name, options=new.options))
         return JSONResponse(self._state(entry), 202)
 
     async def delete(self, request: Request) -> Response:
@@ -113,7 +113,7 @@ class DataControl:
         await read_body(request, Body)
         entry = await self._entry(request)
         async with self._locks.setdefault(entry.id, asyncio.Lock()):
-            await self._jobs.stop(entry.id)
+            await self.jobs.stop(entry.id)
             await asyncio.to_thread(self.folder.delete, entry.id)
         return JSONResponse({})
 
@@ -137,7 +137,7 @@ class DataControl:
         The phase is "uploading", "waiting" for its turn, "preparing" or "over". "over" means only that all files have
         arrived and no preparation is in progress. ``is_prepared`` and ``problem`` tell how the last one ended.
         """
-        job = self._jobs.find(entry.id)
+        job = self.jobs.find(entry.id)
         is_prepared = (self.folder.folder(entry.id) / SUMMARY_FILE).exists() if job is None else job.report.is_prepared
         phase = "uploading" if not entry.is_complete else "over"
         if job is not None and not job.is_over and job.report.problem is None:
@@ -147,7 +147,7 @@ class DataControl:
             **entry.model_dump(mode="json"),
             "expires": self.folder.expiry(entry).isoformat(),
             "phase": phase,
-            "ahead": 0 if job is None else self._jobs.ahead_of(job),
+            "ahead": 0 if job is None else self.jobs.ahead_of(job),
             **report.model_dump(mode="json"),
             "is_prepared": is_prepared,
         }

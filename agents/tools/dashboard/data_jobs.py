@@ -1,4 +1,4 @@
-"""Prepare uploaded data in processes beside the gateway, one upload at a time.
+"""Prepare uploaded data and models in processes beside the gateway, one job at a time.
 
 A process gets a ``JobRequest``, answers with ``JobStatus`` lines, and writes its results into the folder of the upload.
 """
@@ -11,6 +11,7 @@ import logging
 import os
 import signal
 import sys
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -86,6 +87,7 @@ class Job:
     """One preparation.
 
     Attributes:
+        work: carries it out.
         report: the latest report of its processes.
         is_over: whether the last process has ended.
         is_stopped: whether the job was stopped because its result is not needed.
@@ -93,10 +95,18 @@ class Job:
 
     id: str
     request: JobRequest
+    work: Callable[[Job], Awaitable[None]]
     report: JobStatus = field(default_factory=JobStatus)
     is_over: bool = False
     is_stopped: bool = False
     process: asyncio.subprocess.Process | None = None
+
+
+async def _prepare_upload(job: Job) -> None:
+    await run_process(job, PREPARE_PROGRAM)
+    needs_labels = (job.request.folder / UNLABELLED_FILE).exists()
+    if needs_labels and job.report.problem is None and not job.is_stopped:
+        await run_process(job, LABEL_PROGRAM, _FOR_LABELS)
 
 
 class DataJobs:
@@ -107,10 +117,10 @@ class DataJobs:
         """The latest job of each upload, in the order in which they run."""
         self._added = asyncio.Event()
 
-    async def add(self, id: str, request: JobRequest) -> None:
+    async def add(self, id: str, request: JobRequest, work: Callable[[Job], Awaitable[None]] = _prepare_upload) -> None:
         """Add a job. It replaces an earlier one for the same upload, which is stopped."""
         await self.stop(id)
-        self._jobs[id] = Job(id, request)
+        self._jobs[id] = Job(id, request, work)
         self._added.set()
 
     async def stop(self, id: str) -> None:
@@ -128,9 +138,13 @@ class DataJobs:
         """Return the latest job for an upload since the gateway has started."""
         return self._jobs.get(id)
 
+    def unfinished(self) -> list[Job]:
+        """Return the running job, and those that wait."""
+        return [job for job in self._jobs.values() if not job.is_over]
+
     def ahead_of(self, job: Job) -> int:
         """Return how many other jobs end before this one begins."""
-        open_jobs = [other for other in self._jobs.values() if not other.is_over]
+        open_jobs = self.unfinished()
         return open_jobs.index(job) if job in open_jobs else 0
 
     async def run(self) -> None:
@@ -143,20 +157,14 @@ class DataJobs:
                 continue
             try:
                 async with asyncio.timeout(LONGEST_S):
-                    await _run_process(job, PREPARE_PROGRAM)
-                    if (
-                        (job.request.folder / UNLABELLED_FILE).exists()
-                        and job.report.problem is None
-                        and not job.is_stopped
-                    ):
-                        await _run_process(job, LABEL_PROGRAM, _FOR_LABELS)
+                    await job.work(job)
             except TimeoutError:
                 job.report = _failed(f"the preparation took longer than {LONGEST_S / 60:.0f} minutes and was stopped")
             finally:
                 job.is_over = True
 
 
-async def _run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> None:
+async def run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> None:
     """Run a process of a job, and keep its reports in the job.
 
     ``also`` are prefixes of variables that the process gets although they start with one of ``_SECRETS``.

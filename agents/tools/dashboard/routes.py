@@ -17,11 +17,13 @@ from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
 from fedbus.agents.tools.dashboard.data_control import DataControl
 from fedbus.agents.tools.dashboard.data_folder import DataUnknownError
 from fedbus.agents.tools.dashboard.downloads import Downloads, FileName
+from fedbus.agents.tools.dashboard.embedding import Embedding
 from fedbus.agents.tools.dashboard.privacy_audits import PrivacyAudits
 from fedbus.agents.tools.dashboard.research import Research
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.agents.tools.dashboard.run_photos import RunPhotos
 from fedbus.agents.tools.dashboard.undo import Undo
+from fedbus.agents.tools.dashboard.visitor_runs import VisitorRuns
 
 
 @asynccontextmanager
@@ -31,6 +33,8 @@ async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncItera
     runs, downloads, guard = RunControl(driver, data.folder), Downloads(driver), driver.access.guard
     research = Research(driver, runs)
     undo = Undo(runs)
+    visitor_runs = VisitorRuns(driver, runs, data.jobs)
+    embedding = Embedding(driver, runs)
 
     def route(method: str, path: str, handler: Handler, role: Required = "admin", *, one_run: bool = False) -> Route:
         endpoint = reporting_errors(handler, not_found=(RunUnknownError, DataUnknownError), spell=as_labels)
@@ -55,6 +59,11 @@ async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncItera
             route("POST", "/runs/{run}/cancel", runs.cancel),
             route("POST", "/runs/{run}/back", undo.go_back),
             route("POST", "/runs/{run}/removals", undo.take_out),
+            route("POST", "/visitor-runs/check", visitor_runs.check),
+            route("POST", "/visitor-runs", visitor_runs.start),
+            route("GET", "/visitor-runs/{run}", visitor_runs.state),
+            route("POST", "/pages/check", embedding.check),
+            route("POST", "/runs/{run}/pages", embedding.create),
             route("POST", "/invitations", runs.invite),
             of_researcher("GET", "sites", research.sites),
             of_researcher("GET", "runs", research.runs),

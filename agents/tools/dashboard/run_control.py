@@ -133,7 +133,7 @@ class RunControl:
         basis = await self._basis(new.like, new.data, new.settings.get(BEGINS_WITH.name))
         result = await self._read(new, basis)
         problems = {name: as_labels(problem) for name, problem in result.problems.items()}
-        if name_problem := self._problem_of_name(new.name):
+        if name_problem := self.problem_of_name(new.name):
             problems["name"] = name_problem
         return JSONResponse(
             {
@@ -185,7 +185,8 @@ class RunControl:
             {"url": f"{address}#/train?token={token}", "hours": INVITED_H, "clients": INVITED_CLIENTS}, 201
         )
 
-    def _problem_of_name(self, name: str) -> str:
+    def problem_of_name(self, name: str) -> str:
+        """Return why a new run cannot have this name, or an empty text."""
         try:
             valid_token(name or "any")
         except FedbusError as error:

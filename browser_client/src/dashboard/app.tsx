@@ -18,7 +18,7 @@ import { TrainPage } from './pages/train';
 import { UserPage } from './pages/user';
 import { Banner, Chip, Heading, Link, Notice } from './parts/elements';
 import { Scrubber } from './parts/scrubber';
-import { type Route, runOf } from './route';
+import { hrefOf, type Route, runOf } from './route';
 
 export function App({ model }: { model: Model }): JSX.Element {
   const run = runOf(model.route);
@@ -91,7 +91,7 @@ function View({ route }: { route: Route }): JSX.Element {
     case 'sweep':
       return <SweepPage />;
     case 'new':
-      return <NewRunPage key={route.like + route.data} like={route.like} data={route.data} />;
+      return <NewRunPage key={hrefOf(route)} route={route} />;
     case 'train':
       if (runList === null && ['connecting', 'open'].includes(link.state))
         return <Notice title="Take part">Loading …</Notice>;

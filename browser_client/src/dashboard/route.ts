@@ -1,5 +1,23 @@
 /** URLs of the views. Each view has one, after the #, so that links, reload and the back button work. */
 
+/** The forms for a new run. `settings` is `try` with all settings unfolded. */
+const WAYS = ['try', 'settings', 'visitors', 'sites'] as const;
+type Way = (typeof WAYS)[number];
+
+/** Without `way`, `like` and `data`, the view offers the ways to begin. */
+export interface NewRunRoute {
+  readonly view: 'new';
+  readonly way?: Way;
+  /** The run whose settings are the defaults. */
+  readonly like: string;
+  /** The id of uploaded data. */
+  readonly data: string;
+  /** The run with visitors that the gateway is preparing. */
+  readonly requested?: string;
+}
+
+export const newRun = (way?: Way): NewRunRoute => ({ view: 'new', like: '', data: '', ...(way && { way }) });
+
 export type Route =
   | { readonly view: 'runs' }
   | { readonly view: 'run'; readonly run: string }
@@ -12,8 +30,7 @@ export type Route =
   | { readonly view: 'compare'; readonly runs: readonly string[] }
   /** The sweep whose folder serves the dashboard. */
   | { readonly view: 'sweep' }
-  /** The form for a new run. `like` is the run whose settings are the defaults, `data` the id of uploaded data. */
-  | { readonly view: 'new'; readonly like: string; readonly data: string }
+  | NewRunRoute
   | { readonly view: 'train' }
   /** `first` is the run that the page shows at first. Without it, the page chooses one. */
   | { readonly view: 'own'; readonly first?: string }
@@ -50,7 +67,11 @@ export function parseRoute(hash: string): Route {
   }
   if (first === 'compare') return { view: 'compare', runs: parts.slice(1) };
   if (first === 'sweep' && run === undefined) return { view: 'sweep' };
-  if (first === 'new') return { view: 'new', like: parameters.get('like') ?? '', data: parameters.get('data') ?? '' };
+  if (first === 'new') {
+    const form = newRun(WAYS.find((way) => way === run));
+    if (form.way === 'visitors' && second !== undefined) return { ...form, requested: second };
+    return { ...form, like: parameters.get('like') ?? '', data: parameters.get('data') ?? '' };
+  }
   if (first === 'train' && run === 'own') return { view: 'own', ...(second !== undefined && { first: second }) };
   if (first === 'train') return { view: 'train' };
   return { view: 'unknown', address: hash };
@@ -81,7 +102,8 @@ export function hrefOf(route: Route): string {
       return '#/sweep';
     case 'new':
       if (route.data !== '') return `#/new?data=${route.data}`;
-      return route.like === '' ? '#/new' : `#/new?like=${route.like}`;
+      if (route.like !== '') return `#/new?like=${route.like}`;
+      return ['#/new', route.way, route.requested].filter(Boolean).join('/');
     case 'train':
       return '#/train';
     case 'own':

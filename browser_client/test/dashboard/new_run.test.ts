@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { knownSettings, problemAt } from '../../src/dashboard/pages/new_run';
+import { knownSettings, problemAt } from '../../src/dashboard/starting/try_it';
 import { DataUpload } from '../../src/dashboard/data/upload';
 import { type GatewayApi, GatewayError } from '../../src/gateway/api';
 

@@ -15,6 +15,8 @@ const routes: readonly (readonly [string, Route])[] = [
   ['#/compare/a/b', { view: 'compare', runs: ['a', 'b'] }],
   ['#/sweep', { view: 'sweep' }],
   ['#/new', { view: 'new', like: '', data: '' }],
+  ['#/new/sites', { view: 'new', like: '', data: '', way: 'sites' }],
+  ['#/new/visitors/shop', { view: 'new', like: '', data: '', way: 'visitors', requested: 'shop' }],
   ['#/new?like=shop', { view: 'new', like: 'shop', data: '' }],
   ['#/new?data=0a1b', { view: 'new', like: '', data: '0a1b' }],
   ['#/train', { view: 'train' }],

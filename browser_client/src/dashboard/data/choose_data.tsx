@@ -35,7 +35,7 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
   useDroppedFiles(canUpload ? (_, transfer) => void droppedIn(transfer).then(start) : null, canUpload);
   const go = (value: string): void => {
     const isData = value.startsWith(DATA);
-    model.go({ view: 'new', like: isData ? '' : value, data: isData ? value.slice(DATA.length) : '' });
+    model.go({ view: 'new', way: 'try', like: isData ? '' : value, data: isData ? value.slice(DATA.length) : '' });
   };
   return (
     <Card title="Data and model" id="what-from">

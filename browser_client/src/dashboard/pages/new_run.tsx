@@ -1,309 +1,36 @@
-/** The form for a new run. It checks settings while they are typed, and shows the equivalent command and file. */
-import type { ComponentChildren, JSX } from 'preact';
-import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
-import { GatewayError } from '../../gateway/api';
-import { type Checked, flag, list, named, parseJson, record, text } from '../../schemas/checks';
-import { FormField } from '../../schemas/generated/gateway';
-import { startLoading, useModel } from '../context';
-import { ChooseData } from '../data/choose_data';
-import { UploadedData, usePreparedData } from '../data/preparation';
-import { Banner, Card, Heading, Problem } from '../parts/elements';
-import { FoldingCard } from '../parts/folding_card';
+/** "New run": the three ways to begin, or the form of the chosen one. */
+import type { JSX } from 'preact';
+import { useModel } from '../context';
+import { Heading, Link, Notice } from '../parts/elements';
+import { newRun, type NewRunRoute } from '../route';
+import { AtSites } from '../starting/at_sites';
+import { TryIt } from '../starting/try_it';
+import { VisitorForm } from '../starting/visitor_form';
+import { VisitorProgress } from '../starting/visitor_progress';
+import { Ways } from '../starting/ways';
 
-const recommendation = record({ path: text(), value: text(), benefit: text() });
-const form = record({ fields: list(FormField), recommended: list(recommendation) });
-const notice = record({ text: text(), is_warning: flag });
-const checkResult = record({ problems: named(text()), notices: list(notice), toml: text(), command: text() });
-const started = record({ run: text() });
-type Form = Checked<typeof form>;
-type CheckResult = Checked<typeof checkResult>;
-
-/** Entered texts by the name of their field. */
-type Values = Readonly<Record<string, string>>;
-
-/** Fields that are emptied when another one changes: each strategy has its own settings. */
-const RESETS: Readonly<Record<string, Values>> = { strategy: { strategy_settings: '' } };
-
-/** The fields that the form asks for. All others are folded away. */
-const MAIN_FIELDS = ['begins_with', 'rounds'];
-
-const NAME_FIELD = {
-  name: 'name',
-  label: 'Name',
-  help: 'Letters, digits, - and _. If empty, the name is made from the current time.',
-  kind: 'text',
-  value: '',
-  choices: [],
-} as const;
-
-/** Milliseconds without typing after which the gateway checks the settings. */
-const CHECK_AFTER_MS = 250;
-
-/** Settings of a run that was not started yet. The tab keeps them across reloads and changes of view. */
-const draft = record({ name: text(), settings: named(text()) });
-const draftKey = (like: string): string => `fedbus.new-run.${like}`;
-function loadDraft(like: string): Checked<typeof draft> {
-  const kept = sessionStorage.getItem(draftKey(like));
-  return kept === null ? { name: '', settings: {} } : parseJson(kept, draft, 'draft');
-}
-
-/**
- * Return the values of the form's fields. A draft can have values of other fields, from before the data was read in
- * another way or fedbus was upgraded. The gateway refuses them, and the person could not remove them.
- */
-export const knownSettings = (fields: readonly { readonly name: string }[], values: Values): Values =>
-  Object.fromEntries(fields.flatMap(({ name }) => (Object.hasOwn(values, name) ? [[name, values[name]!]] : [])));
-
-/**
- * Return a message for the field whose label and value it quotes, as in `“Stop at” 80`, without the label. Returns an
- * empty text for any other message.
- */
-export const problemAt = (label: string, value: string, message: string): string =>
-  value !== '' && message.includes(`“${label}” ${value}`) ? message.replaceAll(`“${label}” `, '') : '';
-
-/**
- * `like` is the name of the run whose settings, data and model are the defaults. `data` is the id of uploaded data. At
- * least one of them is empty.
- */
-export function NewRunPage({ like, data }: { like: string; data: string }): JSX.Element {
+export function NewRunPage({ route }: { route: NewRunRoute }): JSX.Element {
   const model = useModel();
-  const own = usePreparedData(data);
-  const [loaded, setLoaded] = useState<Form | null>(null);
-  const [problem, setProblem] = useState('');
-  const isPrepared = data === '' || (own.state?.is_prepared ?? false);
-  const hasModel = data === '' || (own.state?.model ?? null) !== null;
-  useEffect(() => {
-    // The data may change, and with them the fitting settings.
-    setLoaded(null);
-    if (!isPrepared) return undefined;
-    const query = data === '' ? (like === '' ? '' : `?like=${encodeURIComponent(like)}`) : `?data=${data}`;
-    return startLoading(
-      () => model.callGateway((api) => api.get(`runs/new${query}`, form)),
-      (result) => {
-        setLoaded(result.value);
-        setProblem(result.problem);
-      },
+  const { api, me } = model;
+  const { way, like, data, requested } = route;
+  if (api === null) return <Notice title="New run">This file has no gateway, so it cannot start runs.</Notice>;
+  if (me !== null && !model.hasRole('admin')) {
+    return (
+      <Notice title="New run">
+        Your token cannot start runs. Open the address that <code>fedbus dashboard</code> prints on the server.
+      </Notice>
     );
-  }, [isPrepared]);
+  }
+  if (way === 'sites') return <AtSites gateway={api.base} />;
+  if (way === 'visitors') return requested ? <VisitorProgress api={api} run={requested} /> : <VisitorForm api={api} />;
+  if (way || like || data) return <TryIt like={like} data={data} showsAll={way === 'settings'} />;
   return (
     <>
-      <Heading title={like === '' ? 'New run' : `New run based on ${like}`} />
-      <Banner role="alert">{problem}</Banner>
-      <ChooseData like={like} data={data} />
-      {data !== '' && <UploadedData data={own} />}
-      {loaded !== null && <Form {...loaded} like={like} data={data} hasModel={hasModel} />}
+      <Heading title="New run" />
+      <Ways />
+      <p class="lead">
+        For an experiment with strategies, privacy or attacks, <Link to={newRun('settings')}>open all settings</Link>.
+      </p>
     </>
-  );
-}
-
-function Form(props: {
-  fields: Form['fields'];
-  /** The values that `fedbus demo` chooses for the same data and model. */
-  recommended: Form['recommended'];
-  like: string;
-  data: string;
-  /** False while a model for own data is being built, or if that failed. */
-  hasModel: boolean;
-}): JSX.Element {
-  const { fields, recommended, like, data, hasModel } = props;
-  const model = useModel();
-  const basis = like || data;
-  const [draft] = useState(() => loadDraft(basis));
-  const [name, setName] = useState(draft.name);
-  const [values, setValues] = useState<Values>(draft.settings);
-  const [result, setResult] = useState<CheckResult | null>(null);
-  const [problem, setProblem] = useState('');
-  const [busy, setBusy] = useState(false);
-  const body = { name, like, data, settings: knownSettings(fields, values) };
-  const bodyText = JSON.stringify(body);
-  // A layout effect runs before the next event, so a reload right after typing loses nothing.
-  useLayoutEffect(
-    () => sessionStorage.setItem(draftKey(basis), JSON.stringify({ name, settings: values })),
-    [bodyText],
-  );
-  useEffect(() => {
-    // The last problem was about the previous settings.
-    setProblem('');
-    if (!hasModel) {
-      setResult(null);
-      return undefined;
-    }
-    let end = (): void => undefined;
-    const timer = setTimeout(() => {
-      end = startLoading(
-        () => model.callGateway((api) => api.post('runs/check', body, checkResult)),
-        (checked) => {
-          if (checked.value !== null) setResult(checked.value);
-          setProblem(checked.problem);
-        },
-      );
-    }, CHECK_AFTER_MS);
-    return () => {
-      clearTimeout(timer);
-      end();
-    };
-  }, [bodyText, hasModel]);
-  const start = async (event: Event): Promise<void> => {
-    event.preventDefault();
-    setBusy(true);
-    setProblem('');
-    try {
-      const { run } = await model.callGateway((api) => api.post('runs', body, started));
-      sessionStorage.removeItem(draftKey(basis));
-      model.go({ view: 'run', run });
-    } catch (error) {
-      if (!(error instanceof GatewayError)) throw error;
-      setProblem(error.message);
-    }
-    setBusy(false);
-  };
-  const problems = result?.problems ?? {};
-  const problemOf = ({ name, label, value }: FormField): string =>
-    problems[name] ?? problemAt(label, values[name] ?? value, problems[''] ?? problem);
-  const row = (setting: FormField): JSX.Element => (
-    <Field
-      key={setting.name}
-      setting={setting}
-      value={values[setting.name] ?? setting.value}
-      problem={problemOf(setting)}
-      onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
-    />
-  );
-  const recommend = (isWanted: boolean): void => {
-    const chosen = Object.fromEntries(recommended.map(({ path, value }) => [path, value]));
-    const others = Object.entries({ ...values, ...RESETS.strategy }).filter(([name]) => !(name in chosen));
-    setValues({ ...Object.fromEntries(others), ...(isWanted ? chosen : {}) });
-  };
-  const main = fields.filter(({ name, more }) => !more && !MAIN_FIELDS.includes(name));
-  const advanced = fields.filter(({ more }) => more);
-  const hasProblem = (setting: FormField): boolean => problemOf(setting) !== '';
-  const names = ['name', ...fields.map((setting) => setting.name)];
-  const otherProblems = Object.entries(problems).filter(([name]) => !names.includes(name));
-  return (
-    <form class="columns wide-first" id="new-run" onSubmit={(event) => void start(event)}>
-      <div>
-        <Card title="Duration">
-          <div class="fields">{fields.filter(({ name }) => MAIN_FIELDS.includes(name)).map(row)}</div>
-          {recommended.length > 0 && (
-            <div class="field">
-              <label>
-                <input
-                  type="checkbox"
-                  checked={recommended.every(({ path, value }) => values[path] === value)}
-                  aria-describedby="about-recommended"
-                  onChange={(event) => recommend(event.currentTarget.checked)}
-                />{' '}
-                Train as fedbus demo does (recommended)
-              </label>
-              <small id="about-recommended">
-                {recommended
-                  .map(
-                    ({ path, value, benefit }) =>
-                      `${fields.find(({ name }) => name === path)?.label ?? path} “${value}” ${benefit}.`,
-                  )
-                  .join(' ')}
-              </small>
-            </div>
-          )}
-          {[...otherProblems.map(([, text]) => text), problem].map((text) => (
-            <Problem key={text}>{text}</Problem>
-          ))}
-          {result !== null && result.notices.length > 0 && (
-            <ul class="notices" id="notices" aria-label="Before you start">
-              {result.notices.map(({ text, is_warning }) => (
-                <li key={text}>
-                  {is_warning && <b>Warning: </b>}
-                  {text}
-                </li>
-              ))}
-            </ul>
-          )}
-          <button type="submit" disabled={busy || result === null || Object.keys(problems).length > 0}>
-            {busy ? 'Starting …' : 'Start the run'}
-          </button>
-          <p class="lead">
-            {hasModel
-              ? 'The run labels the examples first. Then round 1 starts.'
-              : 'The run can start as soon as there is a model.'}
-          </p>
-          <Fold title="More settings" hasProblem={problems.name !== undefined || main.some(hasProblem)}>
-            <div class="fields">
-              <Field setting={NAME_FIELD} value={name} problem={problems.name ?? ''} onChange={setName} />
-              {main.map(row)}
-            </div>
-          </Fold>
-          <Fold title="Advanced settings" hasProblem={advanced.some(hasProblem)}>
-            {[...new Set(advanced.map(({ group }) => group))].map((group) => (
-              <fieldset class="field-group" key={group}>
-                <legend>{group}</legend>
-                <div class="fields">{advanced.filter((setting) => setting.group === group).map(row)}</div>
-              </fieldset>
-            ))}
-          </Fold>
-        </Card>
-      </div>
-      <div>
-        {result !== null && Object.keys(problems).length === 0 && (
-          <FoldingCard title="Equivalent terminal command" id="terminal">
-            <pre tabIndex={0} id="command">
-              {result.command}
-            </pre>
-            <details>
-              <summary>Settings file for --config</summary>
-              <pre tabIndex={0} id="toml">
-                {result.toml}
-              </pre>
-            </details>
-          </FoldingCard>
-        )}
-      </div>
-    </form>
-  );
-}
-
-/** Fields that are folded away. A problem unfolds them, and they stay open while the person corrects it. */
-function Fold(props: { title: string; hasProblem: boolean; children: ComponentChildren }): JSX.Element {
-  const [isOpen, setOpen] = useState(false);
-  return (
-    <details open={isOpen || props.hasProblem} onToggle={(event) => setOpen(event.currentTarget.open)}>
-      <summary>{props.title}</summary>
-      {props.children}
-    </details>
-  );
-}
-
-function Field(props: {
-  setting: Omit<FormField, 'more' | 'group' | 'option'>;
-  value: string;
-  problem: string;
-  onChange: (value: string) => void;
-}): JSX.Element {
-  const { setting, value, problem, onChange } = props;
-  const about = `about-${setting.name}`;
-  const common = { id: `field-${setting.name}`, 'aria-describedby': about, 'aria-invalid': problem !== '', value };
-  return (
-    <div class="field">
-      <label for={common.id}>{setting.label}</label>
-      {setting.kind === 'choice' ? (
-        <select {...common} onChange={(event) => onChange(event.currentTarget.value)}>
-          {setting.choices.map((choice) => (
-            <option key={choice} value={choice}>
-              {choice || 'default'}
-            </option>
-          ))}
-        </select>
-      ) : (
-        <input
-          {...common}
-          type="text"
-          inputMode={setting.kind === 'number' ? 'decimal' : 'text'}
-          autocomplete="off"
-          onInput={(event) => onChange(event.currentTarget.value)}
-        />
-      )}
-      <small id={about} data-tone={problem === '' ? undefined : 'loss'}>
-        {problem || setting.help}
-      </small>
-    </div>
   );
 }

@@ -1,0 +1,115 @@
+"""Let administrators start a run with visitors in the dashboard.
+
+Building its model can take minutes. So a job builds it and then starts the run, even if the dashboard is closed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import closing
+
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+
+from fedbus.agents.core.schemas.spelling import as_labels
+from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.request_body import InvalidRequestError, read_body
+from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.runtime.run_control.run_commands import begin_run, check_free, new_run_name
+from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
+from fedbus.agents.tools.dashboard.data_jobs import DataJobs, Job, JobProblem, JobRequest, JobStatus, run_process
+from fedbus.agents.tools.dashboard.run_control import RunControl
+from fedbus.agents.tools.dashboard.visitor_form import VisitorForm
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.subjects import valid_token
+
+log = logging.getLogger(__name__)
+BUILD_PROGRAM = "fedbus.agents.tools.dashboard.visitor_worker"
+MAX_OPEN_JOBS = 8
+"""Unfinished preparations at which the gateway refuses another run."""
+_UNEXPECTED = JobProblem(code="preparation_failed", message="the run did not start; the gateway's log has the reason")
+
+
+class VisitorRuns:
+    """The HTTP endpoints. They need the role ``admin``. Uploads share ``jobs``, so one model is built at a time."""
+
+    def __init__(self, driver: CoreDriver, runs: RunControl, jobs: DataJobs) -> None:
+        self._driver = driver
+        self._runs = runs
+        self._jobs = jobs
+
+    async def check(self, request: Request) -> Response:
+        """Return the problems of a filled-in form, and the equivalent command."""
+        form = await read_body(request, VisitorForm)
+        problems = self._problems(form)
+        return JSONResponse({"problems": problems, "command": "" if problems else form.command()})
+
+    async def start(self, request: Request) -> Response:
+        """Add the job that builds the model, and starts the run and its first round."""
+        form = await read_body(request, VisitorForm)
+        form.name = form.name or new_run_name("visitors")
+        # A gateway without the operator's login fails here, before the slow work.
+        await self._runs.as_operator(lambda bus: check_free(bus, valid_token(form.name)))
+        for field, problem in self._problems(form).items():
+            raise InvalidRequestError(f"{field}: {problem}", hint="correct it in the form")
+        if len(self._jobs.unfinished()) >= MAX_OPEN_JOBS:
+            raise InvalidRequestError(f"the gateway is preparing {MAX_OPEN_JOBS} other runs", hint="try again later")
+        job = JobRequest(folder=cache_folder(), name=form.name, options=form.model_dump())
+        await self._jobs.add(_job_id(form.name), job, self._build_and_begin)
+        return JSONResponse({"run": form.name}, 202)
+
+    async def state(self, request: Request) -> Response:
+        """Return the ``phase`` of a requested run, and as ``detail`` the stage of its build or why it failed."""
+        phase, detail = self._phase(request.path_params["run"])
+        return JSONResponse({"phase": phase, "detail": detail})
+
+    def _phase(self, run: str) -> tuple[str, str]:
+        job = self._jobs.find(_job_id(run))
+        if job is None:
+            if run in self._driver.runs:
+                return "started", ""
+            raise RunUnknownError(f"this gateway is not preparing {run}", hint="it may have restarted; start again")
+        if job.is_over and (problem := job.report.problem):
+            return "failed", as_labels(f"{problem.message} ({problem.hint})" if problem.hint else problem.message)
+        if job.is_over:
+            return "started", ""
+        if job.report.is_prepared:
+            return "starting", ""
+        return "building", "waiting for another preparation" if self._jobs.ahead_of(job) else job.report.stage
+
+    def _problems(self, form: VisitorForm) -> dict[str, str]:
+        problems = form.problems()
+        if problem := self._runs.problem_of_name(form.name):
+            problems["name"] = problem
+        elif self._jobs.find(_job_id(form.name)) in self._jobs.unfinished():
+            problems["name"] = "a run with this name is being prepared"
+        return problems
+
+    async def _build_and_begin(self, job: Job) -> None:
+        await run_process(job, BUILD_PROGRAM)
+        if job.report.problem is not None:
+            return
+        try:
+            await asyncio.to_thread(self._begin, VisitorForm.model_validate(job.request.options))
+        except FedbusError as error:
+            job.report = JobStatus(problem=JobProblem(code=error.code, message=error.message, hint=error.hint))
+        except Exception:
+            # As in a request, a fault must not end the gateway.
+            log.exception("cannot start %s", job.request.name)
+            job.report = JobStatus(problem=_UNEXPECTED)
+
+    def _begin(self, form: VisitorForm) -> None:
+        """Start a run whose model is in the cache. This reads and hashes the model, so it needs a thread."""
+        with closing(RunPreparer()) as preparer:
+            run = preparer.prepare(form.request())
+            work = self._runs.as_operator(
+                lambda bus: begin_run(bus, form.name, run.config, run.sources, first_round=True)
+            )
+            asyncio.run(work)
+
+
+def _job_id(run: str) -> str:
+    """Return an ID that no upload has."""
+    return f"run/{run}"

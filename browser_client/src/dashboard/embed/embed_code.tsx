@@ -1,0 +1,86 @@
+/** The code that puts a run with visitors into the owner's page, with a new token for that page's origin. */
+import type { JSX } from 'preact';
+import { useEffect } from 'preact/hooks';
+import type { GatewayApi } from '../../gateway/api';
+import { type Checked, integer, optional, record, text } from '../../schemas/checks';
+import { useModel } from '../context';
+import { FILE_SUFFIX } from '../model';
+import { Problem } from '../parts/elements';
+import { useDraft } from '../starting/drafts';
+import { hasAny, useSubmission } from '../starting/fields';
+import { CopyBlock } from './copy_block';
+import { mayManage, PageFields, problemsOfPage, useOwnersPage } from './owners_page';
+
+const Embedded = record({
+  html: text(),
+  link: text(),
+  origin: text(),
+  token_id: text(),
+  clients: integer(1),
+  warning: text(),
+});
+
+/** With `isRequested`, the person has just described the page for this run, and need not confirm it. */
+export function EmbedCode({ run, isRequested = false }: { run: string; isRequested?: boolean }): JSX.Element | null {
+  const model = useModel();
+  if (model.api === null || model.me === null || run.endsWith(FILE_SUFFIX)) return null;
+  if (mayManage(model)) return <FormOrCode key={run} api={model.api} run={run} isRequested={isRequested} />;
+  return (
+    <>
+      <p class="lead">On the server, this command prints the code. Give it the address of your page.</p>
+      <CopyBlock label="command" text={`fedbus token create --role train --run ${run} --origin https://shop.example`} />
+    </>
+  );
+}
+
+function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; isRequested: boolean }): JSX.Element {
+  const [page, setPage] = useOwnersPage();
+  // The gateway cannot show a token again. This one is public, so the tab may keep it.
+  const [embedded, setEmbedded] = useDraft(`embedded.${run}`, optional(Embedded), null);
+  const submission = useSubmission(async () => {
+    const problems = await problemsOfPage(api, page);
+    if (!hasAny(problems)) setEmbedded(await api.post(`runs/${run}/pages`, { ...page, gateway: api.base }, Embedded));
+    return problems;
+  });
+  useEffect(() => {
+    if (isRequested) submission.submit();
+  }, []);
+  if (embedded !== null && !submission.isBusy) return <Code {...embedded} onAnother={() => setEmbedded(null)} />;
+  return (
+    <form id="embed-form" onSubmit={submission.submit}>
+      <PageFields page={page} onChange={setPage} submission={submission} />
+      <Problem>{submission.problems[''] ?? ''}</Problem>
+      <div class="tools form-end">
+        <button type="submit" disabled={submission.isBusy}>
+          Create the code
+        </button>
+        <small>It contains a new public token, for this run only.</small>
+      </div>
+    </form>
+  );
+}
+
+function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.Element {
+  const { html, link, origin, token_id, clients, warning, onAnother } = props;
+  return (
+    <>
+      <p>
+        Paste these two lines into any page of <b>{origin}</b>.
+      </p>
+      <CopyBlock id="embed-code" label="code" text={html} isMain />
+      {warning !== '' && <p class="caution">{warning}</p>}
+      <p class="lead">
+        The token is public. Anybody who has it can read this run's models and events, and send answers, with up to{' '}
+        {clients} connections at once. To end it: <code>fedbus token revoke {token_id}</code>
+      </p>
+      <div class="tools">
+        <a class="button quiet" href={link} target="_blank" rel="noopener">
+          Try it as a visitor
+        </a>
+        <button type="button" class="quiet" onClick={onAnother}>
+          Code for another site
+        </button>
+      </div>
+    </>
+  );
+}

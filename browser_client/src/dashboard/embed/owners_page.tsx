@@ -1,0 +1,57 @@
+/** Ask for the page that shows a run to visitors, and for its owner. */
+import type { JSX } from 'preact';
+import type { GatewayApi } from '../../gateway/api';
+import { type Checked, named, record, text } from '../../schemas/checks';
+import type { Model } from '../model';
+import { useDraft } from '../starting/drafts';
+import { Field, type Problems, type Submission } from '../starting/fields';
+
+const OwnersPage = record({ address: text(), owner: text(), policy: text() });
+type OwnersPage = Checked<typeof OwnersPage>;
+const checkResult = record({ problems: named(text()) });
+
+/** All forms share one draft, because the next run is probably for the same site. */
+export const useOwnersPage = () => useDraft('owners-page', OwnersPage, { address: '', owner: '', policy: '' });
+
+/** Return whether this dashboard can start runs and create tokens. */
+export const mayManage = (model: Model): boolean => model.hasRole('admin') && model.me?.steers === true;
+
+export async function problemsOfPage(api: GatewayApi, page: OwnersPage): Promise<Problems> {
+  return (await api.post('pages/check', { ...page, gateway: api.base }, checkResult)).problems;
+}
+
+export function PageFields(props: {
+  page: OwnersPage;
+  onChange: (page: OwnersPage) => void;
+  submission: Submission;
+}): JSX.Element {
+  const { page, onChange, submission } = props;
+  const bound = (name: keyof OwnersPage) => ({
+    name,
+    value: page[name],
+    problem: submission.problems[name],
+    onChange(value: string): void {
+      submission.dismiss(name);
+      onChange({ ...page, [name]: value });
+    },
+  });
+  return (
+    <div class="fields page-fields">
+      <Field
+        {...bound('address')}
+        kind="url"
+        label="Address of the page"
+        placeholder="https://shop.example"
+        help="Or localhost:8000, for a first try."
+      />
+      <Field {...bound('owner')} label="Owner" placeholder="Example Shop" help="The consent names the owner." />
+      <Field
+        {...bound('policy')}
+        kind="url"
+        label="Privacy policy (optional)"
+        placeholder="/privacy"
+        help="The consent links to it."
+      />
+    </div>
+  );
+}

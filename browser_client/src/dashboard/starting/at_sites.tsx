@@ -1,0 +1,123 @@
+/** "Train at sites": lead through the commands, and show which sites have joined. */
+import type { JSX } from 'preact';
+import { openRuns } from '../../gateway/api';
+import { literal, record, text } from '../../schemas/checks';
+import { WITHHELD } from '../../schemas/generated/events';
+import type { SiteState } from '../../schemas/generated/gateway';
+import { useModel } from '../context';
+import { CopyBlock } from '../embed/copy_block';
+import { Chip, Heading, Link } from '../parts/elements';
+import { useDraft } from './drafts';
+import { Field, Options } from './fields';
+import { inviteCommand, type SiteData, startCommands } from './site_commands';
+import { stateAt, Step } from './steps';
+
+const Form = record({ names: text(), data: literal('table', 'texts', 'photos'), column: text() });
+const EXAMPLE_SITES = 'lyon oslo bern';
+const SITE_NAME = /^[A-Za-z0-9][\w-]{0,39}$/;
+const THIS_MACHINE = /^(localhost|127(\.\d+){3}|\[::1\])$/;
+const DATA = {
+  table: { title: 'Tables', about: 'With the same columns' },
+  texts: { title: 'English texts', about: 'Each with its class' },
+  photos: { title: 'Photos', about: 'A folder for each class' },
+};
+
+export function AtSites({ gateway }: { gateway: string }): JSX.Element {
+  const { sites, runList } = useModel();
+  const [form, setForm] = useDraft('site-form', Form, { names: '', data: 'table', column: '' });
+  const invited = sites.filter(({ state }) => state !== 'revoked');
+  const connected = sites.filter(({ state }) => state === 'connected').map(({ site }) => site);
+  const running = openRuns(runList?.filter((line) => line.is_at_sites) ?? []);
+  // Each of the first three steps is done once its list has an entry.
+  const current = [invited, connected, running, []].findIndex((list) => list.length === 0) + 1;
+  return (
+    <div class="one-column">
+      <Heading title="Train at sites" />
+      <ol class="card stepper">
+        <Step title="Invite the sites" state={stateAt(1, current)}>
+          <Invite gateway={gateway} names={form.names} onChange={(names) => setForm({ ...form, names })} />
+        </Step>
+        <Step title="Each site joins" state={stateAt(2, current)}>
+          <p class="lead">
+            Send each site the <code>fedbus site join</code> command that the invitation prints. It runs that beside its
+            data, and leaves it running. With <code>--ask</code>, it approves everything first.
+          </p>
+          <Joined sites={invited} />
+        </Step>
+        <Step title="Start the run" state={stateAt(3, current)}>
+          <Options<SiteData>
+            label="The sites have"
+            options={DATA}
+            chosen={form.data}
+            onChoose={(data) => setForm({ ...form, data })}
+          />
+          {form.data === 'table' && (
+            <Field
+              name="column"
+              label="Column to predict"
+              help="If empty: the column label, class, target or y."
+              value={form.column}
+              problem=""
+              onChange={(column) => setForm({ ...form, column })}
+            />
+          )}
+          <CopyBlock
+            id="start-commands"
+            label="commands"
+            text={startCommands(connected, form.data, form.column.trim())}
+          />
+          <small>
+            <code>fedbus run start --help</code> lists all other settings, such as masks and noise.
+          </small>
+        </Step>
+        <Step title="Follow it" state={stateAt(4, current)}>
+          {running.length === 0 && <p class="lead">The run appears here as soon as it has started.</p>}
+          {running.map((run) => (
+            <p key={run}>
+              <Link to={{ view: 'run', run }}>{run}</Link> has started. A site that asks runs{' '}
+              <code>fedbus site approve {run}</code>
+            </p>
+          ))}
+        </Step>
+      </ol>
+    </div>
+  );
+}
+
+function Invite(props: { gateway: string; names: string; onChange: (names: string) => void }): JSX.Element {
+  const { gateway, names, onChange } = props;
+  const sites = names.match(/[^\s,]+/g) ?? EXAMPLE_SITES.split(' ');
+  const wrong = sites.find((site) => !SITE_NAME.test(site));
+  const { host, hostname } = new URL(gateway);
+  return (
+    <>
+      <Field
+        name="sites"
+        label="Names of the sites"
+        placeholder={EXAMPLE_SITES}
+        help="Run the commands on the server, in the folder of fedbus up."
+        value={names}
+        problem={wrong && `“${wrong}” is no name: use up to 40 of a to z, digits, - and _`}
+        onChange={onChange}
+      />
+      {wrong === undefined && <CopyBlock id="invite-command" label="command" text={inviteCommand(gateway, sites)} />}
+      {THIS_MACHINE.test(hostname) && (
+        <p class="caution">
+          Only this machine can reach {host}. For other machines, put in the server's public https address.
+        </p>
+      )}
+    </>
+  );
+}
+
+const Joined = ({ sites }: { sites: readonly SiteState[] }): JSX.Element => (
+  <ul class="plain joined" id="joined" aria-live="polite">
+    {sites.map(({ site, state, withheld }) => (
+      <li key={site}>
+        <b>{site}</b>
+        {withheld && <small>Its summary {WITHHELD[withheld]}.</small>}
+        {state === 'connected' ? <Chip kind={state}>connected</Chip> : <Chip kind="absent">not connected</Chip>}
+      </li>
+    ))}
+  </ul>
+);

@@ -1,0 +1,240 @@
+/** "Try it": the form for simulated users. It checks settings while they are typed, and shows the same command. */
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { GatewayError } from '../../gateway/api';
+import { type Checked, flag, list, named, record, text } from '../../schemas/checks';
+import { FormField } from '../../schemas/generated/gateway';
+import { startLoading, useModel } from '../context';
+import { ChooseData } from '../data/choose_data';
+import { UploadedData, usePreparedData } from '../data/preparation';
+import { CopyBlock } from '../embed/copy_block';
+import { Banner, Card, Heading, Problem } from '../parts/elements';
+import { forgetDraft, useDraft } from './drafts';
+import { CHECK_AFTER_MS, Field, Fold, hasAny, NameField } from './fields';
+
+const recommendation = record({ path: text(), value: text(), benefit: text() });
+const form = record({ fields: list(FormField), recommended: list(recommendation) });
+const notice = record({ text: text(), is_warning: flag });
+const checkResult = record({ problems: named(text()), notices: list(notice), toml: text(), command: text() });
+const started = record({ run: text() });
+type Form = Checked<typeof form>;
+type CheckResult = Checked<typeof checkResult>;
+
+/** Entered texts by the name of their field. */
+type Values = Readonly<Record<string, string>>;
+
+/** Fields that are emptied when another one changes: each strategy has its own settings. */
+const RESETS: Readonly<Record<string, Values>> = { strategy: { strategy_settings: '' } };
+
+/** The fields that the form asks for. All others are folded away. */
+const MAIN_FIELDS = ['begins_with', 'rounds'];
+
+/** Settings of a run that was not started yet. The tab keeps them across reloads and changes of view. */
+const draft = record({ name: text(), settings: named(text()) });
+
+/**
+ * Return the values of the form's fields. A draft can have values of other fields, from before the data was read in
+ * another way or fedbus was upgraded. The gateway refuses them, and the person could not remove them.
+ */
+export const knownSettings = (fields: readonly { readonly name: string }[], values: Values): Values =>
+  Object.fromEntries(fields.flatMap(({ name }) => (Object.hasOwn(values, name) ? [[name, values[name]!]] : [])));
+
+/**
+ * Return a message for the field whose label and value it quotes, as in `“Stop at” 80`, without the label. Returns an
+ * empty text for any other message.
+ */
+export const problemAt = (label: string, value: string, message: string): string =>
+  value !== '' && message.includes(`“${label}” ${value}`) ? message.replaceAll(`“${label}” `, '') : '';
+
+/**
+ * `like` is the name of the run whose settings, data and model are the defaults. `data` is the id of uploaded data. At
+ * least one of them is empty.
+ */
+export function TryIt({ like, data, showsAll }: { like: string; data: string; showsAll: boolean }): JSX.Element {
+  const model = useModel();
+  const own = usePreparedData(data);
+  const [loaded, setLoaded] = useState<Form | null>(null);
+  const [problem, setProblem] = useState('');
+  const isPrepared = data === '' || (own.state?.is_prepared ?? false);
+  const hasModel = data === '' || (own.state?.model ?? null) !== null;
+  useEffect(() => {
+    // The data may change, and with them the fitting settings.
+    setLoaded(null);
+    if (!isPrepared) return undefined;
+    const query = data === '' ? (like === '' ? '' : `?like=${encodeURIComponent(like)}`) : `?data=${data}`;
+    return startLoading(
+      () => model.callGateway((api) => api.get(`runs/new${query}`, form)),
+      (result) => {
+        setLoaded(result.value);
+        setProblem(result.problem);
+      },
+    );
+  }, [isPrepared]);
+  return (
+    <div class={data === '' ? 'one-column' : ''}>
+      <Heading title={like === '' ? 'Try it' : `New run based on ${like}`} />
+      <Banner role="alert">{problem}</Banner>
+      <ChooseData like={like} data={data} />
+      {data !== '' && <UploadedData data={own} />}
+      {loaded !== null && <Form {...loaded} like={like} data={data} hasModel={hasModel} showsAll={showsAll} />}
+    </div>
+  );
+}
+
+function Form(props: {
+  fields: Form['fields'];
+  /** The values that `fedbus demo` chooses for the same data and model. */
+  recommended: Form['recommended'];
+  like: string;
+  data: string;
+  /** False while a model for own data is being built, or if that failed. */
+  hasModel: boolean;
+  showsAll: boolean;
+}): JSX.Element {
+  const { fields, recommended, like, data, hasModel } = props;
+  const model = useModel();
+  const draftKey = `new-run.${like || data}`;
+  const [{ name, settings: values }, setDraft] = useDraft(draftKey, draft, { name: '', settings: {} });
+  const setValues = (settings: Values): void => setDraft({ name, settings });
+  const [result, setResult] = useState<CheckResult | null>(null);
+  const [problem, setProblem] = useState('');
+  const [busy, setBusy] = useState(false);
+  const body = { name, like, data, settings: knownSettings(fields, values) };
+  const bodyText = JSON.stringify(body);
+  useEffect(() => {
+    // The last problem was about the previous settings.
+    setProblem('');
+    if (!hasModel) {
+      setResult(null);
+      return undefined;
+    }
+    let end = (): void => undefined;
+    const timer = setTimeout(() => {
+      end = startLoading(
+        () => model.callGateway((api) => api.post('runs/check', body, checkResult)),
+        (checked) => {
+          if (checked.value !== null) setResult(checked.value);
+          setProblem(checked.problem);
+        },
+      );
+    }, CHECK_AFTER_MS);
+    return () => {
+      clearTimeout(timer);
+      end();
+    };
+  }, [bodyText, hasModel]);
+  const start = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    setBusy(true);
+    setProblem('');
+    try {
+      const { run } = await model.callGateway((api) => api.post('runs', body, started));
+      forgetDraft(draftKey);
+      model.go({ view: 'run', run });
+    } catch (error) {
+      if (!(error instanceof GatewayError)) throw error;
+      setProblem(error.message);
+    }
+    setBusy(false);
+  };
+  const problems = result?.problems ?? {};
+  const problemOf = ({ name, label, value }: FormField): string =>
+    problems[name] ?? problemAt(label, values[name] ?? value, problems[''] ?? problem);
+  const row = (setting: FormField): JSX.Element => (
+    <Field
+      key={setting.name}
+      {...setting}
+      value={values[setting.name] ?? setting.value}
+      problem={problemOf(setting)}
+      onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
+    />
+  );
+  const recommend = (isWanted: boolean): void => {
+    const chosen = Object.fromEntries(recommended.map(({ path, value }) => [path, value]));
+    const others = Object.entries({ ...values, ...RESETS.strategy }).filter(([name]) => !(name in chosen));
+    setValues({ ...Object.fromEntries(others), ...(isWanted ? chosen : {}) });
+  };
+  const main = fields.filter(({ name, more }) => !more && !MAIN_FIELDS.includes(name));
+  const advanced = fields.filter(({ more }) => more);
+  const hasProblem = (setting: FormField): boolean => problemOf(setting) !== '';
+  const names = ['name', ...fields.map((setting) => setting.name)];
+  const otherProblems = Object.entries(problems).filter(([name]) => !names.includes(name));
+  return (
+    <form id="new-run" onSubmit={(event) => void start(event)}>
+      <Card title="Training">
+        <div class="fields">{fields.filter(({ name }) => MAIN_FIELDS.includes(name)).map(row)}</div>
+        {recommended.length > 0 && (
+          <div class="field">
+            <label>
+              <input
+                type="checkbox"
+                checked={recommended.every(({ path, value }) => values[path] === value)}
+                aria-describedby="about-recommended"
+                onChange={(event) => recommend(event.currentTarget.checked)}
+              />{' '}
+              Train as fedbus demo does (recommended)
+            </label>
+            <small id="about-recommended">
+              {recommended
+                .map(
+                  ({ path, value, benefit }) =>
+                    `${fields.find(({ name }) => name === path)?.label ?? path} “${value}” ${benefit}.`,
+                )
+                .join(' ')}
+            </small>
+          </div>
+        )}
+        {[...otherProblems.map(([, text]) => text), problem].map((text) => (
+          <Problem key={text}>{text}</Problem>
+        ))}
+        {result !== null && result.notices.length > 0 && (
+          <ul class="notices" id="notices" aria-label="Before you start">
+            {result.notices.map(({ text, is_warning }) => (
+              <li key={text}>
+                {is_warning && <b>Warning: </b>}
+                {text}
+              </li>
+            ))}
+          </ul>
+        )}
+      </Card>
+      <div class="tools form-end">
+        <button type="submit" disabled={busy || result === null || hasAny(problems)}>
+          {busy ? 'Starting …' : 'Start the run'}
+        </button>
+        <small>
+          {hasModel
+            ? 'Then this tab, or any other device, can train it.'
+            : 'The run can start as soon as there is a model.'}
+        </small>
+      </div>
+      <Fold
+        title="All settings"
+        isOpenAtFirst={props.showsAll}
+        hasProblem={problems.name !== undefined || [...main, ...advanced].some(hasProblem)}
+      >
+        <div class="fields">
+          <NameField value={name} problem={problems.name} onChange={(name) => setDraft({ name, settings: values })} />
+          {main.map(row)}
+        </div>
+        {[...new Set(advanced.map(({ group }) => group))].map((group) => (
+          <fieldset class="field-group" key={group}>
+            <legend>{group}</legend>
+            <div class="fields">{advanced.filter((setting) => setting.group === group).map(row)}</div>
+          </fieldset>
+        ))}
+      </Fold>
+      <Fold title="The same in a terminal">
+        {result !== null && !hasAny(problems) && (
+          <>
+            <CopyBlock id="command" label="command" text={result.command} />
+            <p class="lead">
+              Or as a file for <code>--config</code>:
+            </p>
+            <CopyBlock id="toml" label="file" text={result.toml} />
+          </>
+        )}
+      </Fold>
+    </form>
+  );
+}

@@ -1,0 +1,136 @@
+/** "Learn from visitors": ask what the model sorts, into which classes, and on whose page. */
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import type { GatewayApi } from '../../gateway/api';
+import { type Checked, literal, named, record, text } from '../../schemas/checks';
+import { useLoaded, useModel } from '../context';
+import { CopyBlock } from '../embed/copy_block';
+import { PageFields, problemsOfPage, useOwnersPage } from '../embed/owners_page';
+import { Card, Heading, Problem } from '../parts/elements';
+import { newRun } from '../route';
+import { forgetDraft, useDraft } from './drafts';
+import { CHECK_AFTER_MS, Field, Fold, hasAny, NameField, Options, useSubmission } from './fields';
+
+const Form = record({
+  name: text(),
+  examples: literal('texts', 'multilingual', 'photos'),
+  classes: text(),
+  visitors: text(),
+});
+type Form = Checked<typeof Form>;
+const EMPTY_FORM: Form = { name: '', examples: 'texts', classes: '', visitors: '5' };
+const checkResult = record({ problems: named(text()), command: text() });
+const accepted = record({ run: text() });
+
+const DESCRIBED = 'One on each line. The model starts from these names, and from a description after a colon.';
+const EXAMPLES = {
+  texts: {
+    title: 'English texts',
+    about: 'Visitors load about 40 MB',
+    classes: 'billing: invoices and charges\ndelivery\nreturns',
+    help: DESCRIBED,
+  },
+  multilingual: {
+    title: 'Multilingual texts',
+    about: 'Visitors load about 140 MB',
+    classes: 'Rechnung: Zahlungen und Gebühren\nLieferung\nRückgabe',
+    help: DESCRIBED,
+  },
+  photos: {
+    title: 'Photos',
+    about: 'Visitors load about 30 MB',
+    classes: 'robin\nwren\nblackbird',
+    help: 'One on each line. The model guesses until visitors have shown it each class.',
+  },
+};
+
+const FORM_DRAFT = 'visitor-form';
+const REQUESTED_DRAFT = 'requested-run';
+
+/** The run that this tab has requested, until it has started. */
+export const useRequestedRun = () => useDraft(REQUESTED_DRAFT, text(), '');
+
+export const forgetForm = (): void => [FORM_DRAFT, REQUESTED_DRAFT].forEach(forgetDraft);
+
+export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
+  const model = useModel();
+  const [form, setForm] = useDraft(FORM_DRAFT, Form, EMPTY_FORM);
+  const [page, setPage] = useOwnersPage();
+  const [, setRequested] = useRequestedRun();
+  const submission = useSubmission(async () => {
+    const [ofRun, ofPage] = await Promise.all([check(api, form), problemsOfPage(api, page)]);
+    const problems = { ...ofRun.problems, ...ofPage };
+    if (hasAny(problems)) return problems;
+    const { run } = await api.post('visitor-runs', form, accepted);
+    setRequested(run);
+    model.go({ ...newRun('visitors'), requested: run });
+    return {};
+  });
+  const { problems } = submission;
+  const bound = (name: Exclude<keyof Form, 'examples'>) => ({
+    name,
+    value: form[name],
+    problem: problems[name],
+    onChange(value: string): void {
+      submission.dismiss(name);
+      setForm({ ...form, [name]: value });
+    },
+  });
+  const { classes, help } = EXAMPLES[form.examples];
+  return (
+    <form class="one-column" id="visitor-form" onSubmit={submission.submit}>
+      <Heading title="Learn from visitors" />
+      <Card title="The model">
+        <Options
+          label="Visitors bring"
+          options={EXAMPLES}
+          chosen={form.examples}
+          onChoose={(examples) => setForm({ ...form, examples })}
+        />
+        <Field {...bound('classes')} kind="lines" label="Classes" placeholder={classes} help={help} />
+      </Card>
+      <Card title="Your page">
+        <PageFields page={page} onChange={setPage} submission={submission} />
+      </Card>
+      <Problem>{problems[''] ?? ''}</Problem>
+      <div class="tools form-end">
+        <button type="submit" disabled={submission.isBusy}>
+          Start and get the code
+        </button>
+        <small>The server downloads and builds the model first.</small>
+      </div>
+      <Fold title="More settings" hasProblem={Boolean(problems.name || problems.visitors)}>
+        <div class="fields">
+          <NameField {...bound('name')} />
+          <Field
+            {...bound('visitors')}
+            kind="number"
+            label="Visitors in a round"
+            help="The model learns after each round. To try it alone, enter 1."
+          />
+        </div>
+        <Command api={api} form={form} />
+      </Fold>
+    </form>
+  );
+}
+
+const check = (api: GatewayApi, form: Form) => api.post('visitor-runs/check', form, checkResult);
+
+function Command({ api, form }: { api: GatewayApi; form: Form }): JSX.Element {
+  const [settled, setSettled] = useState(form);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(form), CHECK_AFTER_MS);
+    return () => clearTimeout(timer);
+  }, [form]);
+  const { value } = useLoaded(JSON.stringify(settled), () => check(api, settled), true);
+  return (
+    <>
+      <p class="lead">
+        In a terminal, <code>fedbus run start</code> has all other settings, such as <code>--trusted</code> for examples
+        to start from, <code>--held-out</code> to measure the model, and <code>--masked</code>.
+      </p>
+      {value?.command && <CopyBlock id="command" label="command" text={value.command} />}
+    </>
+  );
+}

@@ -1,0 +1,90 @@
+/** Follow the gateway while it builds the model and starts a run with visitors. Then show the code for the page. */
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import type { GatewayApi } from '../../gateway/api';
+import { type Checked, literal, record, text } from '../../schemas/checks';
+import { messageOf } from '../../training/engine';
+import { isLost } from '../context';
+import { EmbedCode } from '../embed/embed_code';
+import { asSentence, capital } from '../format';
+import { Banner, Heading, Link } from '../parts/elements';
+import { newRun } from '../route';
+import { stateAt, Step } from './steps';
+import { forgetForm, useRequestedRun } from './visitor_form';
+
+const Progress = record({ phase: literal('building', 'starting', 'started', 'failed'), detail: text() });
+type Progress = Checked<typeof Progress>;
+const STEP_OF_PHASE = { building: 1, starting: 2, started: 3 };
+const POLL_MS = 700;
+
+export function VisitorProgress({ api, run }: { api: GatewayApi; run: string }): JSX.Element {
+  const { phase, detail } = useProgress(api, run);
+  // A link or a reload must not create a token.
+  const [requested] = useRequestedRun();
+  const isRequested = requested === run;
+  useEffect(() => {
+    if (phase === 'started' && isRequested) forgetForm();
+  }, [phase]);
+  if (phase === 'failed') {
+    return (
+      <div class="one-column">
+        <Heading title="The run did not start" />
+        <Banner role="alert">{asSentence(detail)}</Banner>
+        <Link to={newRun('visitors')} class="button">
+          Back to the form
+        </Link>
+      </div>
+    );
+  }
+  const current = STEP_OF_PHASE[phase];
+  return (
+    <div class="one-column">
+      <Heading title="Learn from visitors" />
+      <ol class="card stepper">
+        <Step title="Build the model" state={stateAt(1, current)}>
+          {phase === 'building' && (
+            <>
+              <Working text={capital(detail) || 'Getting ready'} />
+              <small>This can take a few minutes. The run also starts if you leave this page.</small>
+            </>
+          )}
+        </Step>
+        <Step title="Start the run" state={stateAt(2, current)}>
+          {phase === 'starting' && <Working text="Storing the model" />}
+          {phase === 'started' && (
+            <p class="lead" role="status">
+              <Link to={{ view: 'run', run }}>{run}</Link> has started. Its page shows what the model learns.
+            </p>
+          )}
+        </Step>
+        <Step title="Put it on your page" state={stateAt(3, current)}>
+          {phase === 'started' && <EmbedCode run={run} isRequested={isRequested} />}
+        </Step>
+      </ol>
+    </div>
+  );
+}
+
+const Working = ({ text }: { text: string }): JSX.Element => (
+  <p role="status">
+    {text} …<progress aria-label={text} />
+  </p>
+);
+
+function useProgress(api: GatewayApi, run: string): Progress {
+  const [progress, setProgress] = useState<Progress>({ phase: 'building', detail: '' });
+  useEffect(() => {
+    if (progress.phase === 'started' || progress.phase === 'failed') return undefined;
+    // Each new object causes the next request. A lost connection has its own banner.
+    const afterError = (error: unknown): Progress =>
+      isLost(error) ? { ...progress } : { phase: 'failed', detail: messageOf(error) };
+    const ask = () =>
+      api
+        .get(`visitor-runs/${encodeURIComponent(run)}`, Progress)
+        .catch(afterError)
+        .then(setProgress);
+    const timer = setTimeout(ask, POLL_MS);
+    return () => clearTimeout(timer);
+  }, [progress]);
+  return progress;
+}
