@@ -410,13 +410,14 @@ class Runs:
         return secret or None
 
     def _mark_secret(self, started: RunStarted, dataset: RunDataset | None) -> None:
-        """Hide the held-out examples, the true labels and the dataset document.
+        """Hide the held-out and trusted examples, the true labels and the dataset document.
 
-        The document contains the digests of the other two, with which a client could confirm a guess of their content.
+        The document contains the digests of the others, with which a client could confirm a guess of their content.
         """
-        if dataset is not None and dataset.held_out is None and dataset.truth is None:
+        parts = (dataset.held_out, dataset.trusted, dataset.truth) if dataset else ()
+        if dataset is not None and not any(parts):
             return
-        secrets = (started.dataset, *((dataset.held_out, dataset.truth) if dataset else ()))
+        secrets = (started.dataset, *parts)
         self._secret.update(ref.sha256 for ref in secrets if ref is not None)
 
     # State of runs and tasks
