@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 METHODS = ("GET", "HEAD")
 """The methods that every path supports, and the only ones for other origins."""
 CLIENT_PATHS = re.compile(
-    r"/objects/[^/]+|/me|/runs|/runs/[^/]+/(events|model|receipts/[0-9]+|schema|standardisation)|/ws"
+    r"/objects/[^/]+|/me|/runs|/runs/[^/]+/(events|model|preview|receipts/[0-9]+|schema|standardisation)|/ws"
 )
 """The paths that pages of allowed origins may read."""
 PUBLIC_HEADERS = {"Access-Control-Allow-Origin": "*", "Cross-Origin-Resource-Policy": "cross-origin"}

@@ -31,6 +31,7 @@ from fedbus.agents.gateway.host_guard import HostGuard, own_names
 from fedbus.agents.gateway.objects import ObjectPaths
 from fedbus.agents.gateway.receipts import ReceiptPath
 from fedbus.agents.gateway.request_body import Handler
+from fedbus.agents.gateway.run_preview import PreviewPath
 from fedbus.agents.gateway.second_process import for_first_process
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.shared_model import ModelPath
@@ -244,6 +245,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         Route("/runs/{run}/standardisation", guard("train", endpoint(standardisation), one_run=True)),
         Route("/runs/{run}/model", guard("train", endpoint(ModelPath(driver).get), one_run=True)),
         Route("/runs/{run}/receipts/{round:int}", guard("train", endpoint(ReceiptPath(driver).get), one_run=True)),
+        Route("/runs/{run}/preview", guard("train", endpoint(PreviewPath(driver).get), one_run=True)),
         Route("/runs/{run}/schema", guard("train", endpoint(schema), one_run=True)),
         Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)), one_run=True)),
         Route("/clients", guard("admin", endpoint(clients))),

@@ -37,7 +37,17 @@ from tests.broker.gateway.conftest import (
 )
 
 PATHS = tomllib.loads((Path(__file__).parents[3] / "docs" / "http_paths.toml").read_text())
-OF_RUN = ("events", "model", "schema", "standardisation", "scaling", "photos", "rounds.csv", "rounds/1/users/u0/audit")
+OF_RUN = (
+    "events",
+    "model",
+    "preview",
+    "schema",
+    "standardisation",
+    "scaling",
+    "photos",
+    "rounds.csv",
+    "rounds/1/users/u0/audit",
+)
 
 
 @pytest_asyncio.fixture
@@ -102,7 +112,7 @@ async def test_paths_show_only_its_run(gateway: Gateway) -> None:
                         allowed.add(path.removeprefix("/runs/{run}/"))
                     else:
                         assert answer.status_code in (403, 404), path
-        assert allowed == {"/me", "/runs", "events", "model", "schema", "standardisation", "photos"}
+        assert allowed == {"/me", "/runs", "events", "model", "preview", "schema", "standardisation", "photos"}
         for path in ("/metrics", "/runs/shop/rounds/1/users/u0/audit"):
             assert (await http.get(path)).text.endswith("[one_run]\n")
 
