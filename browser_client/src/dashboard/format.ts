@@ -4,6 +4,7 @@ import { awaitedUsers } from '../runs/real_users';
 import { awaitedHelpers, countedUpdates, type RoundView, type TaskView } from '../runs/round_view';
 import { roundsDone, roundsNeeded, type RunClient, type RunView } from '../runs/run_view';
 import { expectedExamples, type RunStart } from '../runs/settings_table';
+import type { Pool } from '../runs/visitors';
 import { EXCUSED, NO_LAST_ROUND } from '../schemas/generated/events';
 
 /** Shown in place of an unknown value. */
@@ -37,9 +38,11 @@ export function learningRateText(rate: number): string {
 /** Format a number with separators of thousands. */
 export const counted = (count: number): string => count.toLocaleString('en');
 
-/** Format a count with its noun: "1 round", "2 rounds". `nouns` is a plural that ends in "s". */
-export const quantity = (count: number, nouns: string): string =>
-  `${counted(count)} ${count === 1 ? nouns.replace(/s$/, '') : nouns}`;
+/** Return the form of a noun that fits a count. `nouns` is a plural that ends in "s". */
+export const nounFor = (count: number, nouns: string): string => (count === 1 ? nouns.replace(/s$/, '') : nouns);
+
+/** Format a count with its noun: "1 round", "2 rounds". */
+export const quantity = (count: number, nouns: string): string => `${counted(count)} ${nounFor(count, nouns)}`;
 
 /** Write a name with a capital, to begin a title. */
 export const capital = (name: string): string => name.charAt(0).toUpperCase() + name.slice(1);
@@ -95,6 +98,27 @@ export const workerOf = (has: RunView['has']): string =>
 /** Name a round in the middle of a sentence. Round 0 is the base model. */
 export const roundName = (round: number): string => (round === 0 ? 'the base model' : `round ${round}`);
 
+export const roundRange = ({ first, last }: Pool): string =>
+  first === last ? `round ${last}` : `rounds ${first} to ${last}`;
+
+/** Say what a score of visitors rests on: "60 new examples in rounds 3 to 4". */
+export function poolText({ has }: RunView, pool: Pool): string {
+  const masked = `the examples of ${quantity(pool.count, 'masked updates')}`;
+  return `${has.user_figures ? quantity(pool.count, 'new examples') : masked} in ${roundRange(pool)}`;
+}
+
+/** Name a user for people. In events, the updates of visitors have names such as "place-2-r16". */
+export const userName = (user: string): string => user.replace(/^place-(\d+)-r\d+$/, 'Update $1');
+
+/** Put the name of artifacts into words. It ends with the layers that they train: "fashion-vit lora:8". */
+export function modelText(name: string): string {
+  return name
+    .replace(/^suggested /, 'A new model for this data ')
+    .replace(/ full$/, ', with all layers trained')
+    .replace(/ head$/, ', with its last layer trained')
+    .replace(/ lora(:\d+)?$/, ', with small adapters trained');
+}
+
 /** Format a change of accuracy, in percentage points, with its sign unless it rounds to zero. */
 export function signedPoints(change: number): string {
   const size = rounded(Math.abs(change), 1);
@@ -127,7 +151,7 @@ export type UserState = (typeof USER_STATES)[number];
 export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
   waiting: 'waiting for labels',
   labelled: 'has labels, no task yet',
-  free: 'no visitor has sent an update for this place',
+  free: 'no visitor has sent this update',
   dropped: 'the round ended without a model',
   assigned: 'has a task, and no update yet',
   predicting: "a client predicts labels for the user's examples",
@@ -199,7 +223,8 @@ export function stateOf({ state, code }: TaskView, round?: RoundView, phase?: st
 
 const CLOSE_REASONS: ReadonlyMap<string, string> = new Map([
   ['all', 'all updates arrived'],
-  ['quorum', 'the quorum was reached'],
+  ['quorum', 'enough updates arrived'],
+['operator', 'an administrator closed it'],
   ['deadline', 'the deadline passed'],
   ['period', 'the period ended'],
 ]);
@@ -222,7 +247,7 @@ export function statusText(view: RunView, round: RoundView | null): string {
   if (round === null) return view.status === 'waiting' ? 'round 1 has not been started' : 'planning round 1';
   if (round.planned_at === null) return `planning round ${round.round}`;
   if (view.has.visitors && round.ended_at === null)
-    return `waiting for visitors: ${countedUpdates(round)} of ${quantity(round.users, 'places')}`;
+    return `learning from visitors: round ${round.round} has ${countedUpdates(round)} of ${quantity(round.users, 'updates')}`;
   if (view.has.visitors && (round.failed || round.model !== null)) return `round ${round.round} has ended`;
   const awaited = shortList(awaitedUsers(view, round.model === null ? 'update' : 'scores'), 3);
   if (awaited !== '') return `round ${round.round} waits for ${round.model === null ? '' : 'the scores of '}${awaited}`;
@@ -230,6 +255,6 @@ export function statusText(view: RunView, round: RoundView | null): string {
   if (round.ended_at === null)
     return `training in round ${round.round} of ${view.has_stop_rule ? 'at most ' : ''}${view.rounds_planned}`;
   return round.model === null
-    ? `aggregating the updates of round ${round.round}`
+    ? `combining the updates of round ${round.round}`
     : `evaluating the model of round ${round.round}`;
 }

@@ -84,6 +84,17 @@ export function metricBy(criterion: string, kind: string): Metric {
 export const measuredOn = (criterion: string, examples: string): string =>
   isNamed(criterion) ? '' : ` on ${examples}`;
 
+/** Return the difference of two values as they are written, so that a reader's subtraction gives the same. */
+export function shownChange(metric: Pick<Metric, 'text'>, before: number, after: number): number {
+  const shown = (value: number): number => {
+    const text = metric.text(value);
+    // An R² of 0 is written as "≤ 0".
+    const number = parseFloat(text) || 0;
+    return text.endsWith('%') ? number / 100 : number;
+  };
+  return shown(after) - shown(before);
+}
+
 /** Return whether a change is a gain or a loss. A change that is written as zero is neither. */
 export function toneOf(metric: Metric, change: number): 'gain' | 'loss' | undefined {
   if (metric.isLessBetter === null || metric.change(Math.abs(change)) === metric.change(0)) return undefined;

@@ -99,6 +99,8 @@ export class Model {
   onDroppedFiles: ((files: readonly File[], transfer: DataTransfer) => void) | null = null;
   /** The sweep that serves this page. Null for all other pages. */
   sweep: ServedSweep | null = null;
+  /** The run whose replay is open. It stays so when it reaches the last event. */
+  replayed: Playback | null = null;
   /** Why the last file failed to open. */
   fileProblem = '';
   #objects: Promise<ObjectStore> | null = null;
@@ -334,10 +336,21 @@ export class Model {
 
   /** Show the state after the run's first `position` events, or follow the run live if it is null. */
   seek(playback: Playback, position: number | null): void {
+    if (position !== null) this.replayed = playback;
     playback.seek(position);
     playback.work(SLICE_MS);
     this.#process();
     this.drawNow();
+  }
+
+  /** Open the replay of a run, or close it and return to the present. */
+  toggleReplay(playback: Playback): void {
+    this.replayed = this.isReplaying(playback) ? null : playback;
+    this.seek(playback, null);
+  }
+
+  isReplaying(playback: Playback): boolean {
+    return this.replayed === playback || !playback.isLive;
   }
 
   async #object(ref: Ref): Promise<Uint8Array<ArrayBuffer> | null> {

@@ -52,3 +52,9 @@ export const isIndependent = (view: RunView, { halves }: ScoredRound): boolean =
 /** Return the score that counts as a model's result. */
 export const resultOf = (view: RunView, scored: ScoredRound): Score =>
   isIndependent(view, scored) ? scored.halves!.report : scored.score;
+
+/** Return true if another round has a better score on all held-out examples than the one that a half has selected. */
+export function isOutdone(view: RunView, best: ScoredRound): boolean {
+  const rivals = scoredRounds(view).filter(({ round }) => areComparable(view, round, best.round));
+  return rivals.some(({ score }) => merit(score, view.best_by) > merit(best.score, view.best_by));
+}

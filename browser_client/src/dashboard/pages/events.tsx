@@ -12,6 +12,7 @@ import { byteSize, clockTime, endReason, exactTime, quantity, shortList } from '
 import { scoreText } from '../metric';
 import type { OpenRun } from '../model';
 import { Banner, Card, ExternalText, Heading, Link } from '../parts/elements';
+import { ReplayButton } from '../parts/scrubber';
 import { LongList } from '../parts/tables';
 import { hrefOf } from '../route';
 
@@ -40,14 +41,14 @@ export function EventsPage(props: { run: OpenRun; filter: string; sequence: numb
   };
   return (
     <>
-      <Heading title="Events" />
+      <Heading title="Events"><span class="actions run-menu"><ReplayButton playback={playback} /></span></Heading>
       {sequence !== null && opened === null && (
         <Banner role="alert">
           This run has no event number {sequence}. The number may belong to another run. Choose an event from the list.
         </Banner>
       )}
       <div class="columns">
-        <Card title="Events" aside={<span class="soft">{quantity(matching.length, 'events')}</span>}>
+        <Card title="Newest first" aside={<span class="soft">{quantity(matching.length, 'events')}</span>}>
           <div class="tools">
             <input
               type="search"
@@ -279,9 +280,9 @@ export function summaryOf(entry: Entry): string {
   const where = [round === undefined ? '' : `round ${round}`, user ?? ''].filter((part) => part !== '').join(', ');
   switch (event?.type) {
     case 'fedbus.run.started':
-      if (event.data.config.visitors) return `rounds of ${event.data.users} places for visitors`;
-      if (event.data.config.fit) return `${event.data.users} users, ${event.data.config.fit} model`;
-      return `${event.data.users} users, ${event.data.config.rounds} rounds`;
+      if (event.data.config.visitors) return `rounds of ${quantity(event.data.users, 'visitors')}`;
+      if (event.data.config.fit) return `${quantity(event.data.users, 'users')}, ${event.data.config.fit} model`;
+      return `${quantity(event.data.users, 'users')}, ${quantity(event.data.config.rounds, 'rounds')}`;
     case 'fedbus.update.submitted':
       return event.data.client === user ? where : `${where} by ${event.data.client}`;
     case 'fedbus.user.joined':
@@ -292,7 +293,7 @@ export function summaryOf(entry: Entry): string {
       if (event.data.attempt === EXCUSED) return `${where} is excused: ${event.data.reason}`;
       return `${where}: ${event.data.reason} [${event.data.code}]`;
     case 'fedbus.round.planned':
-      return `${where}: ${event.data.users} tasks${event.data.users === 0 ? `, ${event.data.carried} of earlier rounds` : ''}, quorum ${event.data.quorum}`;
+      return `${where}: ${quantity(event.data.users, 'tasks')}${event.data.users === 0 ? `, ${event.data.carried} of earlier rounds` : ''}, quorum ${event.data.quorum}`;
     case 'fedbus.helper.joined':
       return event.data.helper;
     case 'fedbus.seals.checked': {

@@ -9,7 +9,10 @@ import { Doubts } from '../parts/doubts';
 import { Downloads } from '../parts/downloads';
 import { Privacy } from '../parts/privacy';
 import { Sites } from '../parts/sites';
-import { CurrentRound, Ended, LatestEvents, Rounds, RunHeading } from './run';
+import { CurrentRound } from '../run/current_round';
+import { Quality } from '../run/quality';
+import { Rounds } from '../run/rounds';
+import { RunStatus } from '../run/status';
 
 export function FitPage({ run }: { run: OpenRun }): JSX.Element {
   const { playback } = run;
@@ -19,23 +22,16 @@ export function FitPage({ run }: { run: OpenRun }): JSX.Element {
   const isCompleted = view.status === 'completed';
   return (
     <div class="fit-page">
-      <RunHeading run={run} />
-      {!isCompleted && <Ended view={view} />}
+<RunStatus run={run} />
+{isCompleted && <Quality run={run} details={details} />}
       <FitReport run={run} warnings={<Doubts run={run} details={details} />} />
       {hasResult && <Downloads run={run} />}
       {!hasResult && view.finished_at === null && (
-        <>
-          <p class="banner" id="converging">
-            The run solves its {playback.latestData('fedbus.run.started')?.config.fit} model from sums. The report
-            appears here when it has converged, usually within ten rounds.
-          </p>
-          <CurrentRound run={run} round={currentRound(view)} />
-        </>
+<CurrentRound run={run} round={currentRound(view)} />
       )}
       {view.real_users.size > 0 && !isCompleted && <Sites run={run} />}
       <Privacy view={view} />
-      <Rounds view={view} />
-      <LatestEvents run={run} />
+      <Rounds run={run} />
     </div>
   );
 }

@@ -19,19 +19,21 @@ import { measuresOwn, ownAccuracyByRound, roundsNeeded } from '../../runs/run_vi
 import { processedLabel, settingsOf } from '../../runs/settings_table';
 import { computationStart, explainRound, secondsBetween, secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { runStartOf, useModel, useRunName, useSections } from '../context';
-import { ageOf, learningRateText, megabytes, quantity, roundName, stateOf, toSignificant, workerOf } from '../format';
+import { ageOf, byteSize, learningRateText, quantity, stateOf, toSignificant, userName, workerOf } from '../format';
 import { errorText, furtherCriterion, measuredOn, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
+import { Change } from '../parts/change';
 import { ClassMeasures } from '../parts/class_measures';
 import { Card, Chip, ExternalText, Figure, Heading, Link, markedIn, Notice } from '../parts/elements';
-import { Change } from '../parts/headline';
 import { epsilonText, HelperSteps } from '../parts/privacy';
 import { Sites } from '../parts/sites';
 import { LongList, Table, useFirstRows } from '../parts/tables';
 import { UserGrid } from '../parts/user_grid';
-import { VisitorFigures } from '../parts/visitors';
+import { VisitorCounts, VisitorScore } from '../parts/visitors';
 import type { Route } from '../route';
-import { Quorum } from './run';
+import { useCommands } from '../run/command';
+import { RoundProgress } from '../run/current_round';
+import { Answer, RoundMarks, RoundUndo } from '../run/undo';
 
 /** Number of rejected updates to show at first. */
 const MAX_REJECTED = 50;
@@ -39,7 +41,7 @@ const MAX_REJECTED = 50;
 const PHASE_TEXTS: Readonly<Record<Phase, string>> = {
   asked: 'requested',
   open: 'training',
-  closed: 'aggregating',
+  closed: 'combining updates',
   published: 'evaluating',
   evaluated: 'evaluated',
   failed: 'failed',
@@ -55,6 +57,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const now = model.timeOf(run.playback);
   const phase = phaseOf(round);
   const isUnfinished = view.finished_at !== null && ['asked', 'open', 'closed'].includes(phase);
+  const commands = useCommands(run);
   const sections = useSections(4);
   const isNextPlanned = (view.rounds.get(number + 1)?.planned_at ?? null) !== null;
   const origin = view.visitors?.went_back.get(number);
@@ -85,15 +88,17 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
     <>
       <Heading title={`Round ${number}`}>
         <Chip kind={isUnfinished ? 'unfinished' : phase}>{isUnfinished ? 'unfinished' : phaseText}</Chip>
-        {origin !== undefined && <span class="soft">goes back to {roundName(origin)}</span>}
-        <span class="actions">
-          {number > 1 && <Link to={{ view: 'round', run: name, round: number - 1 }}>Round {number - 1}</Link>}
+        {view.has.visitors && <RoundMarks view={view} round={round} />}
+{view.has.visitors && commands.isAllowed && <RoundUndo view={view} round={round} commands={commands} />}
+        <span class="actions run-menu">
+          {number > 1 && <Link to={{ view: 'round', run: name, round: number - 1 }}><span aria-hidden="true">‹ </span>Round {number - 1}</Link>}
           {number < view.rounds_planned && (view.finished_at === null || isNextPlanned) && (
-            <Link to={{ view: 'round', run: name, round: number + 1 }}>Round {number + 1}</Link>
+            <Link to={{ view: 'round', run: name, round: number + 1 }}>Round {number + 1}<span aria-hidden="true"> ›</span></Link>
           )}
         </span>
       </Heading>
-      <dl class="figures">
+      <Answer commands={commands} />
+<dl class="figures first-leads">
         {(lacksScores ? [] : [...(further === null ? [] : [further]), main, ...others.filter(isNamed)]).map(
           (criterion) => (
             <Change
@@ -121,7 +126,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         {view.has.quantity && !lacksScores && (
           <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
         )}
-        <VisitorFigures view={view} round={number} />
+        <VisitorScore view={view} round={number} /><VisitorCounts view={view} round={number} />
         {view.has.user_figures && !view.visitors && (
           <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />
         )}
@@ -138,18 +143,18 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           </>
         )}
       </dl>
-      <div class="columns">
+      <div class="columns even">
         {sections > 1 && <Explanation run={run} round={round} />}
         {sections > 2 && (
           <Card title="Updates">
-            <Quorum run={run} round={round} />
+            <RoundProgress run={run} round={round} />
             <UserGrid run={run} round={round} />
             {round.learning_rate !== null && !view.has.fit && !settingsOf(runStartOf(run)).has('code_digest') && (
               <p class="lead">{learningRateText(round.learning_rate)}</p>
             )}
             {cost !== undefined && (
               <p class="lead" id="cost">
-                Cost: {megabytes(cost.bytes_up)} MB up, {megabytes(cost.bytes_down)} MB down, and{' '}
+                Traffic: {byteSize(cost.bytes_up)} up, {byteSize(cost.bytes_down)} down, and{' '}
                 {formatSeconds(cost.seconds)} from the plan to the model.
               </p>
             )}
@@ -241,7 +246,7 @@ function RejectedUpdates({ round }: { round: RoundView }): JSX.Element | null {
         {shown.map((task) => (
           <tr key={task.user}>
             <th scope="row">
-              <Link to={{ view: 'user', run, round: round.round, user: task.user }}>{task.user}</Link>
+              <Link to={{ view: 'user', run, round: round.round, user: task.user }}>{userName(task.user)}</Link>
             </th>
             <td>
               <ExternalText>{task.reason}</ExternalText> <code>{task.code}</code>
@@ -349,7 +354,7 @@ function Timeline(props: { task: TaskView; from: number; to: number; round: Roun
   const by = [ageOf(task), task.client].filter((text) => text !== '' && text !== task.user).join(', ');
   return (
     <Link to={link} class="fall">
-      <b>{task.user}</b>
+      <b>{userName(task.user)}</b>
       <span
         class="dot"
         style={markedIn(`user-${state}`)}

@@ -20,8 +20,8 @@ import { crc32 } from '../../training/kinds/image_classification';
 import { sliceImages } from '../../training/safetensors';
 import { selectExamples } from '../../training/selection';
 import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections } from '../context';
-import { ageOf, byteSize, counted, STATE_MEANINGS, stateOf, toDecimals, toSignificant, workerOf } from '../format';
-import type { OpenRun } from '../model';
+import { ageOf, byteSize, counted, STATE_MEANINGS, stateOf, toDecimals, toSignificant, userName, workerOf } from '../format';
+import { type OpenRun, titleOf } from '../model';
 import { LineChart } from '../parts/charts';
 import { Banner, Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
 import { classNameOf, Gallery, ImageCanvas } from '../parts/gallery';
@@ -41,7 +41,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
   const sections = useSections(3);
   if (round === undefined || task === undefined) {
     return (
-      <Notice title={user}>
+      <Notice title={userName(user)}>
         {view.started_at === null ? 'Loading the run …' : `${user} has no task in round ${roundNumber}.`}
       </Notice>
     );
@@ -55,7 +55,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
   const later = task.submitted_at === null ? laterRound(view, roundNumber, user) : undefined;
   return (
     <>
-      <Heading title={user}>
+      <Heading title={userName(user)}>
         <Chip kind={state}>{state}</Chip>
         {view.attackers.has(user) && <Chip kind="attack">hostile</Chip>}
         <span class="soft">
@@ -115,9 +115,10 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
         </div>
       )}
       {sections > 2 && (
-        <Card title="Events">
+        <details class="card" id="user-events">
+<summary><h2>Events</h2></summary>
           <EventList entries={eventsOf(run, assignedIn, user)} />
-        </Card>
+        </details>
       )}
     </>
   );
@@ -290,7 +291,7 @@ const NoExamples = (props: { isForbidden: boolean; isFromFile: boolean; problem:
       {props.isFromFile && (
         <>
           This recording does not contain the users' examples. To include them, record the run with{' '}
-          <code>fedbus record RUN --include all -o FILE.jsonl.gz</code>.
+          <code>fedbus record {titleOf(name)} --include all -o FILE.jsonl.gz</code>.
         </>
       )}
       {!props.isForbidden &&

@@ -9,9 +9,9 @@ import { roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
 import { duration, formatSeconds } from '../../runs/durations';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
-import { capital, toDecimals } from '../format';
+import { capital } from '../format';
 import { criteriaOf, measuredOn, metricBy, reportedCriteria, thingsOf } from '../metric';
-import { Card, Choice } from './elements';
+import { Choice } from './elements';
 import { Head } from './tables';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
@@ -136,7 +136,7 @@ export function aligned(curves: readonly Curve[], end?: number): (number | null)
 function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props, element: HTMLElement): uPlot.Options {
   const style = getComputedStyle(element);
   const colour = (name: string): string => style.getPropertyValue(`--${name}`);
-  const font = `12px ${style.fontFamily}`;
+  const font = `11px ${style.fontFamily}`;
   const axis: uPlot.Axis = {
     stroke: colour('soft'),
     font,
@@ -177,17 +177,11 @@ function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
       ...curves.map(({ name, colour: named, dashed }, at) => ({
         label: name,
         stroke: colour(named),
-        width: dashed === true ? 1.5 : 2.5,
+        width: dashed === true ? 1.25 : 2,
         ...(dashed === true ? { dash: [5, 5] } : {}),
         spanGaps: true,
-        points: { show: dashed !== true, size: 6, fill: colour(named) },
-        value: ({ data, legend }: uPlot, y: number | null) => {
-          if (y !== null && y !== undefined) return format(y);
-          // The accuracy on own examples is one round behind.
-          const before = (legend.idx ?? 0) - 1;
-          const value = xLabel === 'round' ? (data[at + 1]?.[before] ?? null) : null;
-          return value === null ? '–' : `${format(value)} (round ${data[0][before]})`;
-        },
+        points: { show: dashed !== true, size: 5, fill: colour(named) },
+        value: (_: uPlot, y: number | null) => (y === null || y === undefined ? '' : format(y)),
       })),
     ],
   };
@@ -222,49 +216,36 @@ const AXIS_GROWTH = 10;
 export const lastRoundOfAxis = (done: number, needed: number): number =>
   Math.max(1, Math.min(needed, AXIS_GROWTH * (Math.floor(done / AXIS_GROWTH) + 1)));
 
-/** The curves of a run's loss and of a chosen criterion, by round or by time. */
-export function Curves({ view }: { view: RunView }): JSX.Element {
+/** The curve of a chosen criterion, by round or by time. `baseName` names the model of round 0. */
+export function Curves({ view, baseName }: { view: RunView; baseName: string }): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
-  const [criterion, choice] = useCriterion([view]);
+  const [criterion, choice] = useCriterion([view], [...new Set([...criteriaOf([view]), ...reportedCriteria(view)])]);
   const metric = metricBy(criterion, view.kind);
   const end = axis === 'round' ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
   const things = thingsOf(view.kind);
-  const hasSecond = criterion !== 'loss' && reportedCriteria(view).includes('loss');
-  const chart = (shown: string, colour: string, format: (value: number) => string, own: Curve['points'] = []) => {
-    const name = capital(metricBy(shown, view.kind).name);
-    const points = modelCurve(view, axis, shown);
-    // Repeat the base model's value at every point, so that the legend always shows it beside the latest model.
-    const all = [...new Set([0, ...points.map(([x]) => x), end ?? 0])];
-    const base = points[0]?.[0] === 0 ? all.map((x) => [x, points[0]![1]] as const) : [];
-    return (
+  const points = modelCurve(view, axis, criterion);
+  const own = criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [];
+  // Repeat the base model's value at every point, so that the legend always shows it beside the latest model.
+  const all = [...new Set([0, ...points.map(([x]) => x), end ?? 0])];
+  const base = points[0]?.[0] === 0 ? all.map((x) => [x, points[0]![1]] as const) : [];
+  return (
+    <div id="curves">
+      <div class="tools">
+        {choice ?? capital(metric.name)}
+        <AxisChoice axis={axis} onChoose={setAxis} />
+      </div>
       <LineChart
-        title={`${name}${own.length > 0 ? '' : measuredOn(shown, `held-out ${things}`)} by ${axis}`}
+        title={`${capital(metric.name)}${own.length > 0 ? '' : measuredOn(criterion, `held-out ${things}`)} by ${axis}`}
         xLabel={axis}
         end={end}
-        format={format}
+        format={metric.text}
         curves={[
-          { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour, points },
-          { name: 'base model', colour: 'soft', points: base, dashed: true },
+          { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour: 'accent', points },
+          { name: baseName.replace(/^the /, ''), colour: 'soft', points: base, dashed: true },
           ...(own.length > 0 ? [{ name: `own ${things}`, colour: 'good', points: own }] : []),
         ]}
       />
-    );
-  };
-  return (
-    <Card
-      title={`${capital(metric.name)}${hasSecond ? ' and loss' : ''}`}
-      aside={
-        <div class="tools">
-          {choice}
-          <AxisChoice axis={axis} onChoose={setAxis} />
-        </div>
-      }
-    >
-      <div class="charts" id="curves">
-        {chart(criterion, 'accent', metric.text, criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [])}
-        {hasSecond && chart('loss', 'second', (value) => toDecimals(value, 2))}
-      </div>
-    </Card>
+    </div>
   );
 }
 

@@ -4,7 +4,7 @@
  */
 import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { bestRound, scoredRounds } from '../../runs/best';
+import { bestRound, isOutdone, keptRounds, scoredRounds } from '../../runs/best';
 import { leadingClasses, measuredClasses } from '../../runs/class_measures';
 import { measureOf } from '../../runs/criterion';
 import {
@@ -18,6 +18,7 @@ import {
 } from '../../runs/details';
 import { FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { changeText, counted, percent } from '../format';
+import { shownChange } from '../metric';
 import type { OpenRun } from '../model';
 import { ClassMeasures, MAX_CLASSES } from './class_measures';
 import { Card, Choice, ExternalText } from './elements';
@@ -36,8 +37,9 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   const needsMeasures = measureOf(view.best_by) !== null || leadingClasses(classes, view).length > 0;
   const rounds = scoredRounds(view).map((each) => each.round);
   const shown = chosen ?? (needsMeasures || rounds.length < 2 ? 'measures' : 'change');
-  const number = rounds.find((each) => each === round) ?? rounds.at(-1)!;
-  const best = bestRound(view)?.round;
+  const number = rounds.find((each) => each === round) ?? keptRounds(view).at(-1)?.round ?? 0;
+  const best = view.has.visitors ? null : bestRound(view);
+const mark = best !== null && isOutdone(view, best) ? ', chosen' : ', best';
   return (
     <Card
       title={shown === 'change' ? 'Accuracy by class' : 'Measures by class'}
@@ -49,7 +51,7 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
             <select aria-label="Round" value={number} onChange={(event) => setRound(Number(event.currentTarget.value))}>
               {rounds.reverse().map((each) => (
                 <option key={each} value={each}>
-                  {`${each === 0 ? 'Base model' : `Round ${each}`}${each === best ? ', best' : ''}`}
+                  {`${each === 0 ? 'Base model' : `Round ${each}`}${each === best?.round ? mark : ''}`}
                 </option>
               ))}
             </select>
@@ -91,7 +93,7 @@ function Changes({ details }: { details: ClassResults }): JSX.Element {
     <>
       <p class="lead">
         {better.length} of {all.length} classes <GotBetter worse={worse.length} />. The ring marks the base model, the
-        dot the latest model.
+        dot the trained one.
         {baseline !== null &&
           ` For comparison: a model that always predicts "${baseline.name}" has an accuracy of ${percent(baseline.share, 1)}.`}
         {hasCounts && ' The numbers count the held-out examples that each model gets right.'}
@@ -144,6 +146,7 @@ interface AccuracyRowProps {
 
 /** A row of a table with an accuracy before and after a run: a ring and a dot, and a line that connects them. */
 export function AccuracyRow({ before, after, title, examples = null, children }: AccuracyRowProps): JSX.Element {
+  const change = Math.round(examples === null ? 100 * shownChange({ text: percent }, before, after) : examples * (after - before));
   const tone = after === before ? undefined : after > before ? 'gain' : 'loss';
   const [left, right] = [100 * Math.min(before, after), 100 * Math.max(before, after)];
   return (
@@ -162,7 +165,7 @@ export function AccuracyRow({ before, after, title, examples = null, children }:
         </div>
       </td>
       <td data-tone={tone}>
-        {formatPoints(examples === null ? 100 * (after - before) : Math.round(examples * (after - before)))}
+        {formatPoints(change)}
       </td>
     </tr>
   );

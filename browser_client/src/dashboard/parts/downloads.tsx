@@ -5,13 +5,14 @@ import { bestRound } from '../../runs/best';
 import { roundsDone } from '../../runs/run_view';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
-import { asSentence } from '../format';
+import { asSentence, roundName } from '../format';
 import type { OpenRun } from '../model';
 import { saveFile } from '../save_file';
 import { Card, Problem } from './elements';
 import { hasPhotos } from './photos';
 
-export function Downloads({ run }: { run: OpenRun }): JSX.Element {
+/** Return what may be downloaded, the function that saves a file, and the state of that. */
+function useDownloads(run: OpenRun) {
   const model = useModel();
   const { view } = run.playback;
   const [busy, setBusy] = useState('');
@@ -32,6 +33,27 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
     }
     setBusy('');
   };
+  return { best, round, isServed, mayTrain, busy, problem, save };
+}
+
+/** The button for the run's model, if the token may load it. */
+export function ModelDownload({ run }: { run: OpenRun }): JSX.Element | null {
+  const { round, mayTrain, busy, problem, save } = useDownloads(run);
+  if (!mayTrain) return null;
+  const label = round === roundsDone(run.playback.view) ? 'Download model' : `Download ${roundName(round)}`;
+  return (
+    <>
+      <button type="button" disabled={busy !== ''} onClick={() => void save(`rounds/${round}/model.zip`)}>
+        {busy === '' ? label : 'Preparing …'}
+      </button>
+      <Problem>{problem}</Problem>
+    </>
+  );
+}
+
+export function Downloads({ run }: { run: OpenRun }): JSX.Element {
+  const { view } = run.playback;
+  const { best, round, isServed, mayTrain, busy, problem, save } = useDownloads(run);
   const button = (label: string, path: string): JSX.Element => (
     <button type="button" class="quiet" disabled={busy !== ''} onClick={() => void save(path)}>
       {label}
@@ -39,7 +61,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   );
   const format = view.has.classes || view.has.quantity ? ' (ONNX)' : '';
   const modelLabel = view.has.fit ? 'Model (ONNX)' : `Model of round ${round}${format}`;
-  const exported = view.has.fit ? 'model and its coefficients' : `${best ? 'best' : 'last'} trained model`;
+  const exported = view.has.fit ? 'model and its coefficients' : `${best ? 'chosen' : 'last'} trained model`;
   const buttons = (
     <div class="tools">
       {mayTrain && button(modelLabel, `rounds/${round}/model.zip`)}
@@ -48,20 +70,19 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       {mayTrain && hasPhotos(run) && button('Report with photos', 'report-with-photos.html')}
     </div>
   );
-  const name = run.feed === null ? 'RUN' : view.run;
   return (
     <Card title="Download" id="downloads" aside={buttons}>
       <div role="status">{busy !== '' && 'Preparing the file …'}</div>
       <Problem>{problem}</Problem>
       <p class="lead">
-        <code>{`fedbus model export ${name} --round ${round} -o model`}</code> writes the{' '}
+        <code>{`fedbus model export ${view.run} --round ${round} -o model`}</code> writes the{' '}
         {view.visitors ? 'model that pages get' : exported}.{' '}
         {!isServed && !run.table && (
           <>
-            <code>fedbus report {name}</code> writes a report, which offers the table.{' '}
+            <code>fedbus report {view.run}</code> writes a report, which offers the table.{' '}
           </>
         )}
-        {run.feed === null && "RUN is the run's recording, or its name while fedbus runs."}
+        {run.feed === null && 'If no running fedbus has this run, give the path of its recording instead of its name.'}
       </p>
     </Card>
   );

@@ -1,15 +1,12 @@
 /** A dialog for administrators: start the next round, optionally with another quorum or deadline, or end the run. */
 import type { JSX } from 'preact';
 import { useRef, useState } from 'preact/hooks';
-import { GatewayError } from '../../gateway/api';
 import { duration } from '../../runs/durations';
 import { currentRound, type RunView } from '../../runs/run_view';
-import { record, text } from '../../schemas/checks';
 import { useModel } from '../context';
 import { percent } from '../format';
 import type { OpenRun } from '../model';
-
-const commandResult = record({ said: text() });
+import { useCommands } from '../run/command';
 
 export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
@@ -64,27 +61,21 @@ function RequestedRound({ run, round }: { run: OpenRun; round: number }): JSX.El
 
 function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
-  const model = useModel();
+  const commands = useCommands(run);
   const [quorum, setQuorum] = useState('');
   const [deadline, setDeadline] = useState('');
   const [reason, setReason] = useState('');
-  const [answer, setAnswer] = useState<{ readonly text: string; readonly isError: boolean } | null>(null);
+  const { answer } = commands;
   const following = nextRound(view);
   const next = following === null || following.isRequested ? null : following.round;
   const send =
     (path: string, body: unknown) =>
     async (event: Event): Promise<void> => {
       event.preventDefault();
-      try {
-        const result = await model.callGateway((api) => api.post(`runs/${view.run}/${path}`, body, commandResult));
-        setAnswer({ text: result.said, isError: false });
-        // The values were for this round only.
-        setQuorum('');
-        setDeadline('');
-      } catch (error) {
-        if (!(error instanceof GatewayError)) throw error;
-        setAnswer({ text: error.message, isError: true });
-      }
+      if (!(await commands.send(path, body))) return;
+      // The values were for this round only.
+      setQuorum('');
+      setDeadline('');
     };
   const values = {
     round: next,
@@ -109,7 +100,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
               : 'This round starts automatically. You can change these settings before it starts.'}
           </p>
           <label>
-            Quorum (fraction of {view.has.visitors ? 'places' : 'users'}, up to 1)
+            Share of the updates that the round needs (quorum, up to 1)
             <input
               type="number"
               min="0.01"

@@ -35,13 +35,13 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   const photos = run.photos ?? value;
   if (photos?.missing === '') return <Comparison run={run} photos={photos} />;
   if (mayAsk && photos === null && problem === '') return <div class="card photos-loading" aria-hidden="true" />;
-  if (!isOver && done < 2) return null;
+  if (done === 0 || (!isOver && done < 2)) return null;
   return (
-    <p class="card lead" id="no-photos">
+    <p class="lead aside-note" id="no-photos">
       No photos are shown.{' '}
       {photos === null && run.feed === null ? (
         <>
-          <code>fedbus report RUN --photos</code> writes a report with photos and their predictions.
+          <code>fedbus report {view.run} --photos</code> writes a report with photos and their predictions.
         </>
       ) : (
         asSentence(photos?.missing ?? (problem || "this token does not allow viewing users' data"))
@@ -79,6 +79,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
       <p class="lead">
         The base model and the model of round {round} on {counted(total)} of the users' training photos, of which both
         get {counted(right)} right. Each photo's label is bold.
+{round === roundsDone(run.playback.view) - 1 && ` Round ${round + 1} is not shown, because users try a model only in the round after it.`}
       </p>
       <div class="outcomes">
         {groups.map(({ outcome, count, photos: some }) => (

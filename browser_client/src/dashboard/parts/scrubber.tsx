@@ -1,4 +1,4 @@
-/** The time machine: show the run as it was after any of its events, and replay it at a chosen speed. */
+/** The replay: show the run as it was after any of its events, and play it at a chosen speed. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Playback } from '../../runs/playback';
@@ -18,7 +18,26 @@ const KEYS: Readonly<Record<string, number>> = {
   PageUp: 0.1,
 };
 
+export function ReplayButton({ playback }: { playback: Playback }): JSX.Element {
+  const model = useModel();
+  const toggle = (): void => {
+    model.toggleReplay(playback);
+    // The controls are at the end of the page, which a keyboard would take long to reach.
+    document.querySelector<HTMLElement>('.scrubber input')?.focus({ preventScroll: true });
+  };
+  return (
+    <button type="button" class="quiet" id="replay" aria-expanded={model.isReplaying(playback)} onClick={toggle}>
+      Replay
+    </button>
+  );
+}
+
+/** The controls of the replay, while it is open. */
 export function Scrubber({ playback }: { playback: Playback }): JSX.Element | null {
+  return useModel().isReplaying(playback) ? <Controls playback={playback} /> : null;
+}
+
+function Controls({ playback }: { playback: Playback }): JSX.Element | null {
   const model = useModel();
   const [playing, setPlaying] = useState(false);
   const [speed, setSpeed] = useState(5);
@@ -44,6 +63,10 @@ export function Scrubber({ playback }: { playback: Playback }): JSX.Element | nu
     setPlaying(false);
     model.seek(playback, to);
   };
+  const close = (): void => {
+    model.toggleReplay(playback);
+    document.getElementById('replay')?.focus({ preventScroll: true });
+  };
   const play = (): void => {
     if (!playing && position >= entries.length) model.seek(playback, 1);
     else if (!playing) model.seek(playback, position);
@@ -59,7 +82,8 @@ export function Scrubber({ playback }: { playback: Playback }): JSX.Element | nu
     if (share < 0 || position < entries.length) seek(playback.positionAfter(share * (last - first)));
   };
   return (
-    <section class="scrubber" aria-label="Time machine" data-live={isLive}>
+    <section class="scrubber" aria-label="Replay" data-live={isLive}>
+<b class="wide">Replay</b>
       <button type="button" class="icon" aria-label={playing ? 'Pause' : 'Play'} onClick={play}>
         {playing ? '❚❚' : '▶'}
       </button>
@@ -96,11 +120,11 @@ export function Scrubber({ playback }: { playback: Playback }): JSX.Element | nu
       <output aria-live="off">
         {shownTime}
         <small>
-          {counted(position)} / {counted(entries.length)}
+          event {counted(position)} of {counted(entries.length)}
         </small>
       </output>
       <label>
-        <span class="unseen">Speed</span>
+        <span class="soft">Speed </span>
         <select value={speed} onChange={(event) => setSpeed(Number(event.currentTarget.value))}>
           {SPEEDS.map((factor) => (
             <option key={factor} value={factor}>
@@ -109,9 +133,7 @@ export function Scrubber({ playback }: { playback: Playback }): JSX.Element | nu
           ))}
         </select>
       </label>
-      <button type="button" class="live" aria-pressed={isLive} onClick={() => seek(null)}>
-        {isLive && playback.view.finished_at === null ? 'Live' : 'Latest'}
-      </button>
+<button type="button" class="icon" aria-label="Back to the present" title="Back to the present" onClick={close}>✕</button>
     </section>
   );
 }

@@ -9,9 +9,9 @@ import { useModel, useRunName } from '../context';
 import { asSentence, capital, counted, quantity, roundName, stateOf } from '../format';
 import { criteriaOf, metricBy, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
+import { Change } from './change';
 import { lastRoundOfAxis, LineChart, useCriterion } from './charts';
 import { Card, Chip, ExternalText, Figure, Link } from './elements';
-import { Change } from './headline';
 import { useFirstRows } from './tables';
 
 /** Number of sites to show at first. */

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { RoundView } from '../../runs/round_view';
 import { runStartOf, useModel, useRunName } from '../context';
-import { type Cell, counted, percent, STATE_MEANINGS, USER_STATES, userCells, type UserState } from '../format';
+import { type Cell, counted, percent, STATE_MEANINGS, USER_STATES, userCells, userName, type UserState } from '../format';
 import type { OpenRun } from '../model';
 import { markedIn } from './elements';
 
@@ -110,7 +110,7 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
 function describe({ user, state, share, client, isHostile }: Cell): string {
   if (user === '') return 'a user without labels';
   const by = client === '' ? '' : `, ${client}`;
-  return `${user}${isHostile ? ' (hostile)' : ''}: ${state}${state === 'training' && share > 0 ? ` ${percent(share)}` : ''}${by}`;
+  return `${userName(user)}${isHostile ? ' (hostile)' : ''}: ${state}${state === 'training' && share > 0 ? ` ${percent(share)}` : ''}${by}`;
 }
 
 export function countsOf(cells: readonly Cell[]): readonly (readonly [UserState, number])[] {

@@ -1,0 +1,28 @@
+/** The value of a metric, and its distance from that of another model. */
+import type { JSX } from 'preact';
+import { type Metric, shownChange, toneOf } from '../metric';
+import { Figure } from './elements';
+
+interface Props {
+  readonly metric: Metric;
+  readonly label: string;
+  readonly value: number | null | undefined;
+  readonly before: number | null | undefined;
+  /** The name of the other model, unless the text around the figure has it. */
+  readonly against?: string | undefined;
+}
+
+export function Change({ metric, label, value = null, before = null, against }: Props): JSX.Element {
+  const change = value === null || before === null ? null : shownChange(metric, before, value);
+  return (
+    <Figure
+      value={
+        <>
+          {metric.text(value)}{' '}
+          {change !== null && <small data-tone={toneOf(metric, change)}>{metric.change(change)}</small>}
+        </>
+      }
+      label={against === undefined ? label : `${label}, against ${against}`}
+    />
+  );
+}

@@ -1,0 +1,40 @@
+/** Send the commands of administrators to an open run. */
+import { useState } from 'preact/hooks';
+import { GatewayError } from '../../gateway/api';
+import { record, text } from '../../schemas/checks';
+import { useModel } from '../context';
+import type { OpenRun } from '../model';
+
+const commandResult = record({ said: text() });
+
+export interface Commands {
+  /** False for a file, the past, an ended run, and for a token or a gateway that cannot manage runs. */
+  readonly isAllowed: boolean;
+  readonly isBusy: boolean;
+  /** The gateway's answer to the last command. */
+  readonly answer: { readonly text: string; readonly isError: boolean } | null;
+  /** Post to a path below that of the run. Resolves to true if the gateway has accepted the command. */
+  send(path: string, body: unknown): Promise<boolean>;
+}
+
+export function useCommands({ feed, playback }: OpenRun): Commands {
+  const model = useModel();
+  const [answer, setAnswer] = useState<Commands['answer']>(null);
+  const [isBusy, setBusy] = useState(false);
+  const send: Commands['send'] = async (path, body) => {
+    setBusy(true);
+    try {
+      const result = await model.callGateway((api) => api.post(`runs/${playback.run}/${path}`, body, commandResult));
+      setAnswer({ text: result.said, isError: false });
+      return true;
+    } catch (error) {
+      if (!(error instanceof GatewayError)) throw error;
+      setAnswer({ text: error.message, isError: true });
+      return false;
+    } finally {
+      setBusy(false);
+    }
+  };
+  const isOpen = feed !== null && playback.isLive && playback.view.finished_at === null;
+  return { isAllowed: isOpen && model.hasRole('admin') && model.me!.steers, isBusy, answer, send };
+}

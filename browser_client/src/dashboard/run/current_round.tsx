@@ -1,0 +1,99 @@
+/** The progress of a round, or of the labelling before the first one. */
+import type { JSX } from 'preact';
+import { about } from '../../runs/durations';
+import { timeLeft } from '../../runs/pace';
+import { absentHelpers } from '../../runs/privacy';
+import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
+import type { RunView } from '../../runs/run_view';
+import { useModel, useRunName } from '../context';
+import { counted, endReason, quantity } from '../format';
+import type { OpenRun } from '../model';
+import { Bar, Card, ExternalText, Link } from '../parts/elements';
+import { UserGrid } from '../parts/user_grid';
+
+export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
+  const name = useRunName();
+  const { view } = run.playback;
+  if (round === null && !view.has.labels) {
+    return (
+      <Card title="Round 1">
+        <p class="lead">{beforeRounds(view)}</p>
+      </Card>
+    );
+  }
+  if (round === null) {
+    const done = view.labelled.size;
+    return (
+      <Card title="Labels">
+        <Bar label="users labelled" share={view.users === 0 ? 0 : done / view.users} />
+        <p class="lead">
+          The examples of {done} of {quantity(view.users, 'users')} are labelled. {beforeRounds(view)}
+        </p>
+        <UserGrid run={run} round={round} />
+      </Card>
+    );
+  }
+  return (
+    <Card
+      title={`Round ${round.round}`}
+      aside={<Link to={{ view: 'round', run: name, round: round.round }}>Round details</Link>}
+    >
+      <RoundProgress run={run} round={round} />
+      {view.real_users.size > 0 && view.finished_at === null && (
+        <p class="lead">
+          A round waits for every site. Once enough have answered, it excuses those that have a problem, are revoked, or
+          stay away for too long.
+        </p>
+      )}
+      <UserGrid run={run} round={round} />
+    </Card>
+  );
+}
+
+/** Describe when the first round of a run starts. */
+function beforeRounds(view: RunView): string {
+  const { finished_at, rounds } = view;
+  if (finished_at !== null) return 'The run ended before its first round.';
+  if (rounds.size > 0 && absentHelpers(view).length > 0) return 'Round 1 needs all helpers to join.';
+  if (rounds.size > 0) return `Round 1 starts automatically${view.has.labels ? ' after that' : ''}.`;
+  return 'An administrator has to start round 1.';
+}
+
+/** Show how many updates of the round have arrived, how many it needs, and the expected time until then. */
+export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
+  const now = useModel().timeOf(run.playback);
+  const received = countedUpdates(round);
+  const left = round.ended_at === null && round.has.labels ? timeLeft(run.playback.view, now).round : null;
+  const rejected = rejectedTasks(round).length;
+  return (
+    <>
+      <Bar
+        label="updates of the round"
+        share={received / Math.max(1, round.users)}
+        mark={round.quorum / Math.max(1, round.users)}
+      />
+      <p class="lead">
+        {counted(received)} of {quantity(round.users, 'updates')} accepted
+        {round.quorum < round.users && `, ${counted(round.quorum)} needed`}
+        {rejected > 0 && (
+          <>
+            , <b data-tone="loss">{rejected} rejected</b>
+          </>
+        )}
+        {left !== null && ` · ${about(left)} to go`}
+        {round.ended !== '' && (
+          <>
+            {round.isDropped ? ' · dropped: ' : round.failed ? ' · failed: ' : ' · closed: '}
+            <ExternalText>
+              {round.ended === 'all' && !round.has.labels && received < round.users
+                ? 'no further update was awaited'
+                : endReason(round.ended)}
+            </ExternalText>
+            {round.leavesLate && (round.missing ?? 0) > 0 && `, ${quantity(round.missing!, 'tasks')} still open`}
+          </>
+        )}
+      </p>
+    </>
+  );
+}
+

@@ -1,0 +1,132 @@
+/** How good a run's model is: one leading figure beside its alternatives, its curve, and a row of lesser figures. */
+import type { JSX } from 'preact';
+import { keptRounds, resultOf } from '../../runs/best';
+import type { ClassResults } from '../../runs/details';
+import { formatSeconds } from '../../runs/durations';
+import { epsilonSoFar } from '../../runs/privacy';
+import { roundsDone, type RunView } from '../../runs/run_view';
+import { usualSeconds } from '../../runs/timing';
+import { asSentence, capital, roundsText } from '../format';
+import { errorText, shownChange, toneOf } from '../metric';
+import type { OpenRun } from '../model';
+import { Change } from '../parts/change';
+import { Curves } from '../parts/charts';
+import { ExternalText, Figure } from '../parts/elements';
+import { VisitorCounts, VisitorCurve } from '../parts/visitors';
+import { useBaseName } from './base_name';
+import { type Reading, readingsOf } from './readings';
+
+export function Quality({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element {
+  const { view } = run.playback;
+  const baseName = useBaseName(run);
+  const [first, ...others] = readingsOf(view, details, baseName);
+  const isScored = view.base !== null;
+  const hasCurve = !view.has.fit && (isScored ? roundsDone(view) > 0 : (view.visitors?.pools.length ?? 0) > 1);
+  return (
+    <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={hasCurve}>
+      {first === undefined ? <NoScore run={run} /> : <Verdict view={view} reading={first} />}
+      {hasCurve && (isScored ? <Curves view={view} baseName={baseName} /> : <VisitorCurve view={view} />)}
+      <dl class="figures">
+        {others.map(({ metric, label, value, alternatives: [strongest] }) => (
+          <Change key={label} {...{ metric, label, value }} before={strongest?.value} against={strongest?.name} />
+        ))}
+        {!view.has.fit && <Counts view={view} />}
+      </dl>
+    </section>
+  );
+}
+
+function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.Element {
+  const { metric, value, label, model, alternatives } = reading;
+  const rows = [{ name: model, value }, ...alternatives];
+  const fullLength = Math.max(1, ...rows.map((row) => row.value));
+  return (
+    <div class="verdict">
+      <div>
+        <h2>{titleOf(view)}</h2>
+        <dl class="figure leading">
+          <dd>{metric.text(value)}</dd>
+          <dt>{label}</dt>
+        </dl>
+        <Margin reading={reading} />
+      </div>
+      {alternatives.length > 0 && (
+        <ul class="plain alternatives" aria-label="The model and its alternatives">
+          {rows.map((row) => (
+            <li key={row.name} style={{ '--length': `${(100 * Math.max(0, row.value)) / fullLength}%` }}>
+              <ExternalText>{capital(row.name.replace(/^the /, ''))}</ExternalText>
+              <span>{metric.text(row.value)}</span>
+            </li>
+          ))}
+        </ul>
+      )}
+    </div>
+  );
+}
+
+function titleOf(view: RunView): string {
+  if (view.has.fit) return 'The fitted model';
+  if (view.has.visitors) return 'The model on your pages';
+  const { round } = keptRounds(view).at(-1)!;
+  return round === 0 ? 'The model before training' : `The model after round ${round}`;
+}
+
+/** Say how far the model is from its strongest alternative. */
+function Margin({ reading: { metric, value, alternatives } }: { reading: Reading }): JSX.Element | null {
+  const [strongest] = alternatives;
+  if (strongest === undefined) return null;
+  const change = shownChange(metric, strongest.value, value);
+  const size = metric.text(Math.abs(change)).replace('%', ' points').replace(/^1 points/, '1 point');
+  return (
+    <p class="margin">
+      <b data-tone={toneOf(metric, change)}>{change === 0 ? 'The same as' : `${size} ${change > 0 ? 'above' : 'below'}`}</b>{' '}
+      <ExternalText>{strongest.name}</ExternalText>
+    </p>
+  );
+}
+
+function Counts({ view }: { view: RunView }): JSX.Element {
+  const shown = keptRounds(view).at(-1);
+  const pooled = shown && view.pooled.get(shown.round);
+  const rounds = [...view.rounds.values()];
+  const trained = rounds.reduce((sum, round) => sum + round.trained_images, 0);
+  const usual = view.has.visitors ? null : usualSeconds(rounds);
+  const spent = view.has.budget ? epsilonSoFar(view) : null;
+  return (
+    <>
+      {view.has.quantity && shown && (
+        <Figure value={errorText(resultOf(view, shown).mean_absolute_error)} label="mean absolute error" />
+      )}
+      {pooled && <Figure value={`${pooled.length} of ${view.users}`} label="sites in the score" />}
+      <VisitorCounts view={view} />
+      {spent !== null && <Figure value={`ε = ${spent}`} label={`privacy spent${view.simulated ? ' (simulated)' : ''}`} />}
+      <Figure value={roundsText(view)} label={roundsText(view) === '1' ? 'round completed' : 'rounds completed'} />
+      {view.has.labels && view.has.user_figures && trained > 0 && <Figure value={trained} label="training examples processed" />}
+      {usual !== null && <Figure value={formatSeconds(usual)} label="for a typical round" />}
+    </>
+  );
+}
+
+function NoScore({ run }: { run: OpenRun }): JSX.Element {
+  return (
+    <div id="no-scores">
+      <h2>No score{run.playback.view.finished_at === null && ' yet'}</h2>
+      <p class="lead">
+        <ExternalText>{whyNoScore(run)}</ExternalText>
+      </p>
+    </div>
+  );
+}
+
+function whyNoScore({ playback }: OpenRun): string {
+  const { has, finished_at } = playback.view;
+  const failure = playback.latestData('fedbus.evaluation.failed');
+  if (failure) return `${asSentence(failure.reason)} Training does not need scores.`;
+  if (has.visitors && !has.held_out) {
+    const reports = has.classes && has.user_figures ? 'Visitors report how often the model is right. ' : '';
+    return `${reports}For a score of your own, start a run with held-out examples (--held-out).`;
+  }
+  if (finished_at !== null) return 'The run ended before a model was measured.';
+  if (has.held_out) return 'The base model has yet to be measured.';
+  return 'The score appears when every site has measured the model or is excused.';
+}

@@ -1,0 +1,193 @@
+/**
+ * Choose the figures that say how good a run's model is, each with the simple alternatives that the run has measured.
+ * The first one leads the page. Where the accuracy says little, as with a rare class, another one comes first.
+ */
+import { areComparable, bestRound, isIndependent, isOutdone, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
+import { guessOf, leadingClasses, meansOf, type MeasuredClass, measuredClasses, rareClasses, sum } from '../../runs/class_measures';
+import { type ClassMeasure, isNamed, valueIn } from '../../runs/criterion';
+import { changes, type ClassResults, displayName } from '../../runs/details';
+import { userCurves } from '../../runs/real_users';
+import type { RunView } from '../../runs/run_view';
+import type { Pool } from '../../runs/visitors';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { counted, percent, poolText, quantity, roundName, roundRange } from '../format';
+import { fitCriterion, measuredOn, type Metric, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
+
+export interface Alternative {
+  /** For the middle of a sentence: "the base model". */
+  readonly name: string;
+  readonly value: number;
+}
+
+export interface Reading {
+  readonly metric: Metric;
+  readonly value: number;
+  /** What was measured, and on what. */
+  readonly label: string;
+  /** Whose value it is: "round 5". */
+  readonly model: string;
+  /** The strongest comes first: a gain over random weights would flatter a model that has learned nothing. */
+  readonly alternatives: readonly Alternative[];
+}
+
+interface Evidence {
+  readonly view: RunView;
+  readonly shown: ScoredRound;
+  readonly details: ClassResults | null;
+  /** The name of the model of round 0. */
+  readonly baseName: string;
+}
+
+/** With fewer held-out examples, a single one changes the accuracy by more than a point. */
+const FEW_EXAMPLES = 100;
+/** Most figures for the named means of the users' own code. The curves and the table of rounds have all. */
+const MAX_NAMED_MEANS = 2;
+/** Most classes with figures of their own. More would push the other figures out of their row. */
+const MAX_NAMED_CLASSES = 3;
+
+export function readingsOf(view: RunView, details: ClassResults | null, baseName: string): Reading[] {
+  const shown = keptRounds(view).at(-1);
+  if (shown === undefined) return ofVisitors(view);
+  const evidence = { view, shown, details, baseName };
+  const read = (criterion: string): Reading[] => ofCriterion(evidence, criterion);
+  if (view.has.fit) return read(fitCriterion(view.has));
+  const [main, ...others] = reportedCriteria(view);
+  const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== view.best_by);
+  return [
+    ...(view.best_by === main ? [] : read(view.best_by)),
+    ...ofClasses(evidence),
+    ...read(main),
+    ...namedMeans.slice(0, MAX_NAMED_MEANS).flatMap(read),
+    ...ofEarlierBest(evidence),
+  ];
+}
+
+/** Return the reading of a model, without the alternatives that lack a value. */
+function reading(
+  { view, shown, baseName }: Evidence,
+  measured: Pick<Reading, 'metric' | 'value' | 'label'>,
+  candidates: readonly { readonly name: string; readonly value: number | null }[],
+): Reading {
+  const alternatives = candidates.filter((each): each is Alternative => each.value !== null);
+  const { isLessBetter } = measured.metric;
+  if (isLessBetter !== null) alternatives.sort((a, b) => (isLessBetter ? a.value - b.value : b.value - a.value));
+  const trained = view.real_users.size > 0 || view.has.fit ? 'together' : `round ${shown.round}`;
+  return { ...measured, model: shown.round === 0 ? baseName : trained, alternatives };
+}
+
+const hasBase = ({ view, shown }: Evidence): boolean =>
+  shown.round > 0 && !view.has.fit && areComparable(view, 0, shown.round);
+
+const alwaysText = (name: string): string => `always “${displayName(name)}”`;
+
+function examplesText({ view, shown, details }: Evidence): string {
+  if (isIndependent(view, shown)) return 'the report half';
+  const count = details === null ? Infinity : sum(changes(details).map(({ examples }) => examples));
+  return `held-out ${thingsOf(view.kind)}${count < FEW_EXAMPLES ? ` (only ${count})` : ''}`;
+}
+
+function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
+  const { view, shown, details, baseName } = evidence;
+  const valueOf = (model: ScoredRound): number | null => valueIn(resultOf(view, model), criterion, view.best_by);
+  const value = valueOf(shown);
+  if (value === null) return [];
+  const metric = metricBy(criterion, view.kind);
+  const pooled = { metric, value, label: metric.name + measuredOn(criterion, examplesText(evidence)) };
+
+  const simple = [];
+  if (hasBase(evidence)) simple.push({ name: baseName, value: valueOf(keptRounds(view)[0]!) });
+  const guess = details !== null && view.has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
+  if (guess !== null) simple.push({ name: alwaysText(guess.name), value: guess.values.get(criterion) ?? null });
+  if (view.has.quantity && criterion === DEFAULT_CRITERION) simple.push({ name: 'always the mean', value: 0 });
+
+  const sites = meanOfSites(evidence, criterion);
+  if (sites === null) return [reading(evidence, pooled, simple)];
+  const alone = { name: 'each site alone', value: sites.alone };
+  if (metric.text(sites.together) === metric.text(value)) return [reading(evidence, pooled, [alone, ...simple])];
+  // A pooled AUC or R² is not the mean of those of the sites, so only two means can be compared.
+  const label = `${pooled.label}, averaged over ${quantity(sites.count, 'sites')}`;
+  return [
+    reading(evidence, { metric, value: sites.together, label }, [alone]),
+    reading(evidence, { ...pooled, label: `${pooled.label}, pooled` }, simple),
+  ];
+}
+
+/** Average the sites that have a score both together and alone, weighted by their held-out examples. */
+function meanOfSites({ view, shown }: Evidence, criterion: string): Record<'together' | 'alone' | 'count', number> | null {
+  // The scores of a site include the examples that decide on stopping.
+  if (isIndependent(view, shown)) return null;
+  const sites = [...view.real_users.values()].flatMap((site) => {
+    const evaluation = site.evaluations.get(shown.round);
+    const together = valueIn(evaluation?.score, criterion, view.best_by);
+    const alone = userCurves(view, site, criterion, shown.round).bestAlone?.[1];
+    if (together === null || alone === undefined || !evaluation?.examples) return [];
+    return { together, alone, examples: evaluation.examples };
+  });
+  if (sites.length === 0) return null;
+  const examples = sum(sites.map((site) => site.examples));
+  const mean = (which: 'together' | 'alone'): number => sum(sites.map((site) => site[which] * site.examples)) / examples;
+  return { together: mean('together'), alone: mean('alone'), count: sites.length };
+}
+
+/** Return the recall of each leading class, or one mean for many rare classes. A single class also gets its precision. */
+function ofClasses(evidence: Evidence): Reading[] {
+  const { view, details, baseName } = evidence;
+  if (details === null || !view.has.classes) return [];
+  const classes = measuredClasses(details, 'updated');
+  const guess = guessOf(classes);
+  // Random weights find a rare class by naming it far too often, so they are no alternative.
+  const isBaseBelowGuess = guess !== null && (view.base?.accuracy ?? 0) < guess.values.get('accuracy')!;
+  const rival = isBaseBelowGuess
+    ? { name: alwaysText(guess.name), classes: guess.classes }
+    : { name: baseName, classes: hasBase(evidence) ? measuredClasses(details, 'base') : [] };
+  const things = `held-out ${thingsOf(view.kind)}`;
+  const read = (name: string, measure: ClassMeasure, of: readonly MeasuredClass[]): Reading => {
+    const indices = new Set(of.map(({ index }) => index));
+    const examples = sum(of.map((each) => each.examples));
+    const label = `${name} on ${measure === 'recall' ? quantity(examples, things) : `all ${things}`}`;
+    const before = meansOf(rival.classes.filter(({ index }) => indices.has(index)))[measure];
+    const measured = { metric: metricBy(measure, view.kind), value: meansOf(of)[measure]!, label };
+    return reading(evidence, measured, [{ name: rival.name, value: before }]);
+  };
+  const leading = leadingClasses(classes, view);
+  if (leading.length > MAX_NAMED_CLASSES) {
+    const rare = rareClasses(classes);
+    return [read(`mean recall of ${counted(rare.length)} rare classes`, 'recall', rare)];
+  }
+  const measures: readonly ClassMeasure[] = leading.length === 1 ? ['recall', 'precision'] : ['recall'];
+  return leading.flatMap((each) =>
+    measures.flatMap((measure) => {
+      const criterion = `${measure}:${each.name}`;
+      return criterion === view.best_by ? [] : read(metricBy(criterion, view.kind).name, measure, [each]);
+    }),
+  );
+}
+
+/** Return the value of the best model, unless that is the newest. With visitors, only the model of the pages counts. */
+function ofEarlierBest(evidence: Evidence): Reading[] {
+  const { view, shown } = evidence;
+  const best = bestRound(view);
+  if (best === null || best.round === shown.round || view.has.visitors) return [];
+  const value = valueIn(resultOf(view, best), view.best_by, view.best_by);
+  const metric = metricBy(view.best_by, view.kind);
+  const label = `${metric.name} of the ${isOutdone(view, best) ? 'chosen' : 'best'} model: ${roundName(best.round)}`;
+  return value === null ? [] : [reading({ ...evidence, shown: best }, { metric, value, label }, [])];
+}
+
+/** Return how often visitors have lately found the model right, beside the same share at the start. */
+function ofVisitors(view: RunView): Reading[] {
+  const pools = view.visitors?.pools ?? [];
+  const latest = pools.at(-1);
+  if (latest === undefined) return [];
+  const shareOf = ({ right, count }: Pool): number => right / count;
+  const first = pools[0]!;
+  return [
+    {
+      metric: { ...metricOf(view.kind), text: (share) => percent(share) },
+      value: shareOf(latest),
+      label: `right on ${poolText(view, latest)}, as visitors report`,
+      model: roundRange(latest),
+      alternatives: first === latest ? [] : [{ name: roundRange(first), value: shareOf(first) }],
+    },
+  ];
+}

@@ -1,0 +1,103 @@
+/** Decide what the top of a run's page says: whether the run works, and what its owner has to do. */
+import { about, duration } from '../../runs/durations';
+import { timeLeft } from '../../runs/pace';
+import { absentHelpers } from '../../runs/privacy';
+import { problemOf } from '../../runs/real_users';
+import { currentRound, roundsDone, type RunView } from '../../runs/run_view';
+import { secondsBetween } from '../../runs/timing';
+import { asSentence, capital, quantity, shortList, statusText } from '../format';
+
+export interface Situation {
+  readonly tone: 'working' | 'waiting' | 'done' | 'stopped' | 'failed';
+  readonly title: string;
+  /** Whole sentences. They can contain text from events. */
+  readonly text: string;
+  /** The next step of the owner, if there is one. */
+  readonly step?: 'add-device' | 'start' | 'embed' | 'see-sites' | 'see-helpers' | 'download' | 'try-again';
+}
+
+/** What the gateway knows beyond the run's events. */
+export interface Presence {
+  /** The time that the page shows, in milliseconds. */
+  readonly now: number;
+  /** The number of connected clients. Null for a file, for the past, and for a token that may not ask. */
+  readonly devices: number | null;
+  /** The connection of each site. Empty if they are unknown. */
+  readonly sites: ReadonlyMap<string, string>;
+}
+
+/** Milliseconds without an event after which earlier work no longer shows that another gateway has devices. */
+const QUIET_MS = 30_000;
+
+export function situationOf(view: RunView, presence: Presence): Situation {
+  if (view.finished_at !== null) return ending(view);
+  const title = capital(statusText(view, currentRound(view)));
+  if (absentHelpers(view).length > 0 && view.status !== 'labelling') {
+    return { tone: 'waiting', title, text: 'A protected run needs all of its helpers.', step: 'see-helpers' };
+  }
+  if (view.status === 'waiting') {
+    return { tone: 'waiting', title, text: 'The run is ready. Later rounds follow by themselves.', step: 'start' };
+  }
+  if (lacksDevice(view, presence)) {
+    const text = 'Nothing trains until a browser tab or a client takes part.';
+    return { tone: 'waiting', title: 'Waiting for a device', text, step: 'add-device' };
+  }
+  if (view.visitors?.totals.size === 0) {
+    const text = 'Put the model on your page, or share a link to it.';
+    return { tone: 'waiting', title: 'Waiting for the first visitor', text, step: 'embed' };
+  }
+  const troubles = siteTroubles(view, presence);
+  if (troubles.length > 0) {
+    return { tone: 'waiting', title, text: `Check the sites: ${shortList(troubles, 3)}.`, step: 'see-sites' };
+  }
+  return { tone: 'working', title, text: outlook(view, presence) };
+}
+
+function lacksDevice(view: RunView, { now, devices }: Presence): boolean {
+  const isRoundOpen = currentRound(view)?.ended_at === null;
+  if (!isRoundOpen || !view.has.labels || view.simulated !== null) return false;
+  if (view.clients.size === 0) return devices === null || devices === 0;
+  return devices === 0 && now - Date.parse(view.last_at!) > QUIET_MS;
+}
+
+function siteTroubles(view: RunView, { sites }: Presence): string[] {
+  return [...view.real_users.values()].flatMap(({ user, joined, withdrawn }) => {
+    const connection = sites.get(user) ?? 'connected';
+    if (withdrawn) return [];
+    if (connection !== 'connected') return `${user} is ${connection}`;
+    if (joined === null) return `${user} has not joined`;
+    return problemOf(joined) === '' ? [] : `${user} has a problem`;
+  });
+}
+
+/** Say what comes next in a run that needs nobody's help. */
+function outlook(view: RunView, { now, sites }: Presence): string {
+  if (view.has.fit) return 'The report appears here when the model has converged, usually within ten rounds.';
+  const age = duration((now - Date.parse(view.started_at!)) / 1_000);
+  const started = `There is nothing to do. The run began ${age} ago`;
+  // Nobody knows when visitors come, or whether a site of unknown connection is there.
+  const isPredictable = !view.has.visitors && [...view.real_users.keys()].every((site) => sites.has(site));
+  const left = isPredictable ? timeLeft(view, now).run : null;
+  if (left === null) return `${started}.`;
+  return `${started}, and has ${view.has_stop_rule ? 'at most ' : ''}${about(left)} to go.`;
+}
+
+function ending(view: RunView): Situation {
+  const done = roundsDone(view);
+  const after = done === 0 ? 'without a trained model' : `after ${quantity(done, 'rounds')}`;
+  if (view.status === 'failed') {
+    return { tone: 'failed', title: `The run failed ${after}`, text: view.reason, step: 'try-again' };
+  }
+  const hasModel = done > 0 && (view.status === 'completed' || !view.has.fit);
+  const step = hasModel ? 'download' : 'try-again';
+  if (view.status === 'cancelled') {
+    return { tone: 'stopped', title: `The run was cancelled ${after}`, text: view.reason, step };
+  }
+  const took = duration(secondsBetween(view.started_at, view.finished_at)!);
+  const sentences = view.reason === '' ? [] : [asSentence(view.reason)];
+  sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);
+  if (view.has_stop_rule && view.base_halves !== null) {
+    sentences.push('The result is measured on the report half: the held-out examples that took no part in stopping.');
+  }
+  return { tone: 'done', title: `The run is complete ${after}`, text: sentences.join(' '), step };
+}

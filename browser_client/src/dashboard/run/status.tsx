@@ -1,0 +1,133 @@
+/** The top of a run's page: its name, whether it works, and the button for the next step. */
+import type { ComponentChildren, JSX } from 'preact';
+import { useModel, useRunName } from '../context';
+import { quantity, runTime } from '../format';
+import type { OpenRun } from '../model';
+import { ModelDownload } from '../parts/downloads';
+import { Chip, ExternalText, Heading, Link, Problem } from '../parts/elements';
+import { ManageRun } from '../parts/manage_run';
+import { MaskedChip } from '../parts/privacy';
+import { ReplayButton } from '../parts/scrubber';
+import { useConnections } from '../parts/sites';
+import { useCommands } from './command';
+import { type Situation, situationOf } from './situation';
+
+export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
+  const model = useModel();
+  const name = useRunName();
+  const { view, isLive } = run.playback;
+  const isNow = run.feed !== null && isLive;
+  const { tone, title, text, step } = situationOf(view, {
+    now: isNow ? model.now() : Date.parse(view.last_at!),
+    devices: isNow ? (model.clients?.length ?? null) : null,
+    sites: useConnections(run),
+  });
+  const failed = [...view.rounds.values()].find((round) => round.failed && !round.isDropped);
+  const needsDevice = step === 'add-device';
+  const offersPhoto = view.has.images && view.has.labels && (tone === 'working' || view.finished_at !== null);
+  return (
+    <>
+      <RunHeading run={run} status={needsDevice ? 'waiting' : view.status} />
+      <section class="card run-status" id="run-status" aria-label="Status" data-state={tone}>
+        <div id={view.finished_at === null ? undefined : 'ended'}>
+          <h2>{title}</h2>
+          <p class="lead">
+            <ExternalText>{text}</ExternalText>{' '}
+            {needsDevice && isNow && (
+              <>
+                In a terminal: <code>fedbus client --native 1</code>
+              </>
+            )}
+            {failed && <Link to={{ view: 'round', run: name, round: failed.round }}>Details of round {failed.round}</Link>}
+          </p>
+        </div>
+        {isNow && (
+          <div class="tools">
+            {offersPhoto && tone !== 'failed' && (
+              <Link class="button quiet" to={{ view: 'own', first: name }}>Try a photo</Link>
+            )}
+            <NextStep run={run} step={step} />
+          </div>
+        )}
+      </section>
+    </>
+  );
+}
+
+function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Element {
+  const name = useRunName();
+  const model = useModel();
+  const { view, isLive } = run.playback;
+  return (
+    <Heading title={view.run}>
+      <Chip kind={status}>{status}</Chip>
+      {view.simulated !== null && <Chip kind="simulated">simulated</Chip>}
+      {view.has.budget && <MaskedChip />}
+      {view.attack !== null && (
+        <Chip kind="attack">
+          <ExternalText>{view.attack}</ExternalText> by {quantity(view.attackers.size, 'users')}
+        </Chip>
+      )}
+      {!isLive && <Chip kind="past">as it was at {runTime(view.last_at!, view.started_at!)}</Chip>}
+      {run.feed === null && model.api !== null && <Chip kind="file">from a file</Chip>}
+      <span class="actions run-menu">
+        <Link to={{ view: 'events', run: name, filter: '', sequence: null }}>Events</Link>
+        <ReplayButton playback={run.playback} />
+        <Link to={{ view: 'settings', run: name }}>Settings</Link>
+        {run.feed !== null && isLive && <ManageRun run={run} />}
+      </span>
+    </Heading>
+  );
+}
+
+/** Offer a step to those whose token allows it. */
+function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): ComponentChildren {
+  const model = useModel();
+  const { view } = run.playback;
+  switch (step) {
+    case 'add-device':
+      return model.hasRole('train') && <Link class="button" to={{ view: 'train' }}>Train in this tab</Link>;
+    case 'start':
+      return <StartButton run={run} />;
+    case 'embed':
+      return <Jump to="embed">Get the code</Jump>;
+    case 'see-sites':
+      return <Jump to="sites">Show the sites</Jump>;
+    case 'see-helpers':
+      return <Jump to="privacy">Show the helpers</Jump>;
+    case 'download':
+      return <ModelDownload run={run} />;
+    case 'try-again': {
+      const hasForm = model.hasRole('admin') && view.has.labels && !view.has.fit;
+      return hasForm && <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>Start again</Link>;
+    }
+    case undefined:
+      return null;
+  }
+}
+
+function StartButton({ run }: { run: OpenRun }): JSX.Element {
+  const { isAllowed, isBusy, answer, send } = useCommands(run);
+  if (!isAllowed) return <code>fedbus round start {run.playback.run}</code>;
+  return (
+    <>
+      <button type="button" disabled={isBusy} onClick={() => void send('rounds', { round: 1 })}>
+        Start now
+      </button>
+      {answer?.isError && <Problem>{answer.text}</Problem>}
+    </>
+  );
+}
+
+/** A button that moves to the card with this id. A link would replace the address of the view. */
+function Jump({ to, children }: { to: string; children: string }): JSX.Element {
+  const jump = (): void => {
+    const card = document.getElementById(to);
+    if (card === null) return;
+    if (card instanceof HTMLDetailsElement) card.open = true;
+    card.tabIndex = -1;
+    card.focus({ preventScroll: true });
+    card.scrollIntoView();
+  };
+  return <button type="button" onClick={jump}>{children}</button>;
+}
