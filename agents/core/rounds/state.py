@@ -409,10 +409,12 @@ class RoundState:
         unfinished = self.plan.tasks - len(self.counted.keys() | self.excluded | rejected.keys())
         if is_late and unfinished > 0:
             periods = f"{self.idle_extensions + 1} times " if self.idle_extensions else ""
-            reason += (
-                f"; no client finished {number_of(unfinished, 'tasks')} within {periods}{self.plan.deadline_s:g} s "
-                "(use a longer --deadline, fewer --epochs, fewer --examples or more clients)"
-            )
+            advice = "use a longer --deadline, fewer --epochs, fewer --examples or more clients"
+            if unfinished == self.plan.tasks and self.idle_extensions == self.extensions:
+                # Nothing shows that any client has worked on this round.
+                advice = "connect a device: open the dashboard and take part, or run fedbus client --native 1"
+            tasks = number_of(unfinished, "tasks")
+            reason += f"; no client finished {tasks} within {periods}{self.plan.deadline_s:g} s ({advice})"
         if is_late and self.extensions >= MAX_EXTENSIONS:
             reason += f"; a deadline cannot be extended more than {MAX_EXTENSIONS:,} times"
         return RoundFailed(run=self.run, round=self.round, reason=reason[:500])

@@ -181,6 +181,9 @@ class RoundView:
         if not self.tasks and self.rules.closed is not None:
             # Simulations with the user's own data have no events about single users.
             return self.rules.closed.accepted
+        if self.has.visitors:
+            # With class sums, a visitor's update replaces its earlier ones.
+            return len({task.client for task in self.tasks.values() if task.counts})
         return sum(self.counts[state] for state in _COUNTING_STATES)
 
     @property
@@ -336,7 +339,7 @@ class RoundView:
             if (late := self.rules.refused.get(task.sequence)) is not None:
                 self.refused += 1
                 self._reject(task, late.code, late.reason, at)
-            elif task.user in self.rules.counted:
+            elif task.user in self.rules.counted or self.has.visitors:
                 self._move(task, "accepted")
             else:
                 self._postpone(task)

@@ -6,13 +6,13 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
+from fedbus.agents.core.rounds.model_choice import ModelChoice
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
     RoundPayload,
     RoundPlanned,
-    RoundStarted,
     RunFinished,
     RunStarted,
 )
@@ -21,6 +21,7 @@ from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, c
 from fedbus.agents.core.views.contents import BEFORE_START, RunContents, contents_of
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
 
 RunStatus = Literal["waiting", "labelling", "running", "completed", "failed", "cancelled"]
 BEFORE_TRAINING = (ImagesLabelled, RoundPlanned)
@@ -78,7 +79,7 @@ class RunSummary(RunPhase):
         rounds: the number of rounds in the run's settings.
         kind: the task type.
         models: the number of rounds with a model.
-        evaluated: the newest round with an evaluated model, or the one that visitors went back to. 0 is the base model.
+        evaluated: the newest round with an evaluated model, or the one that visitors' pages get. 0 is the base model.
         score, base: the scores of that model and of the base model; None until a model was evaluated.
         has_stop_rule: whether the run can stop early. The scores are then those on the report half.
     """
@@ -93,8 +94,10 @@ class RunSummary(RunPhase):
     has_stop_rule: bool = False
     _contenders: Contenders = ()
     _published: int = 0
-    _earlier: dict[str, tuple[int, Score]] = field(default_factory=dict)
-    """Round and score of each model to which a run with visitors can go back."""
+    _choice: ModelChoice | None = None
+    """Which model the pages get, in a run with visitors."""
+    _scores: dict[int, Score] = field(default_factory=dict)
+    """The score of each round of such a run."""
 
     def fold(self, stored: Stored) -> None:
         """Apply an event of the run. Repeated events have no effect, and evaluations may come in any order."""
@@ -102,18 +105,25 @@ class RunSummary(RunPhase):
             case RunStarted() if self.started_at is None:
                 self.sequence, self.rounds, self.kind = stored.sequence, data.config.rounds, data.config.kind
                 self.has_stop_rule = data.config.has_stop_rule
+                self._choice = ModelChoice(data) if data.config.visitors else None
             case ModelPublished() if data.round > self._published:
                 self.models, self._published = self.models + 1, data.round
-            case RoundStarted() if data.base_model and data.base_model.sha256 in self._earlier:
-                self.evaluated, self.score = self._earlier[data.base_model.sha256]
             case ModelEvaluated():
                 self._contenders = contenders_with(data, self._contenders)
                 if data.round >= self.evaluated:
                     self.evaluated = data.round
                     self.base, self.score = (it.reported if self.has_stop_rule else it.score for it in rounds_in(data))
-                    if self.has.visitors:
-                        self._earlier[data.model] = data.round, self.score
         self._follow(stored)
+        if self._choice is not None:
+            self._follow_pages(self._choice, data)
+
+    def _follow_pages(self, choice: ModelChoice, data: Payload) -> None:
+        """Show the score of the model that pages get, instead of the newest one."""
+        choice.fold(data)
+        if isinstance(data, ModelEvaluated):
+            self._scores |= {it.round: it.reported if self.has_stop_rule else it.score for it in rounds_in(data)}
+        if self._scores:
+            self.evaluated, self.score = choice.round, self._scores.get(choice.round)
 
     @property
     def best(self) -> ScoredRound | None:

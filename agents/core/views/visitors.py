@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 
-from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, RunStarted, UpdateSubmitted
+from fedbus.agents.core.rounds.model_choice import ModelChoice
+from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.schemas.payload import Payload
 
@@ -35,20 +36,29 @@ class VisitorsView:
     Attributes:
         totals: the last ``judged`` and ``corrected`` of each visitor that has sent an update.
         examples, corrections: the new examples of each round, and those that the model got wrong.
-        shared_round: the round whose model pages get. The base model counts as round 0.
-        went_back: for each round that starts from an earlier model, the round of that model.
+        choice: which model pages get.
     """
 
     def __init__(self, started: RunStarted) -> None:
         self.totals: dict[str, tuple[int, int]] = {}
         self.examples, self.corrections = Counter[int](), Counter[int]()
-        self.shared_round, self.went_back = 0, dict[int, int]()
+        self.choice = ModelChoice(started)
         self._has, self._cap = contents_of(started), started.config.images_per_user
-        self._made_in = {started.base_model.sha256: 0}
         self._scores: dict[int, tuple[int, float]] = {}
+
+    @property
+    def shared_round(self) -> int:
+        """The round whose model pages get. The base model counts as round 0."""
+        return self.choice.round
+
+    @property
+    def went_back(self) -> dict[int, int]:
+        """For each round that starts from a model of the operator's choice, the round of that model."""
+        return self.choice.went_back
 
     def fold(self, data: Payload) -> None:
         """Apply the run's next event."""
+        self.choice.fold(data)
         match data:
             case UpdateSubmitted(round=number, metrics=metrics):
                 judged, corrected = self.totals.get(data.client, (0, 0))
@@ -58,12 +68,8 @@ class VisitorsView:
                     self.corrections[number] += max(0, min(metrics.corrected - corrected, new))
                     self._scores[number] = self.examples[number], self.examples[number] - self.corrections[number]
             case ModelPublished():
-                self.shared_round = self._made_in[data.model.sha256] = data.round
                 if data.privacy and data.privacy.accuracy is not None:
                     self._scores[data.round] = data.updates, data.updates * data.privacy.accuracy
-            case RoundPlanned():
-                if (origin := self._made_in.get(data.base_model.sha256, self.shared_round)) != self.shared_round:
-                    self.shared_round = self.went_back[data.round] = origin
 
     @property
     def pools(self) -> list[Pool]:

@@ -15,6 +15,7 @@ from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
     RoundFailed,
+    RoundPlanned,
     RoundStarted,
     RunFinished,
     RunStarted,
@@ -40,6 +41,7 @@ from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.token_options import for_researchers
+from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import NoStreamsError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.envelope import Stored
@@ -48,7 +50,7 @@ from fedbus.bus.schemas.subjects import events_of_type
 BEST_WIDTH = 79
 """Columns that a terminal needs to show the best round and the time of day. In a narrower one, names of runs would be
 wrapped."""
-SUMMARISED_EVENTS = (RunStarted, RoundStarted, RoundFailed, ModelPublished, ModelEvaluated, RunFinished)
+SUMMARISED_EVENTS = (RunStarted, RoundStarted, RoundPlanned, RoundFailed, ModelPublished, ModelEvaluated, RunFinished)
 """Event types that ``update_summaries`` needs."""
 _OTHER_ROWS: dict[str, Any] = {
     **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
@@ -112,7 +114,7 @@ def run_list(
     has_epsilon = any(summary.spent for summary in summaries)
     columns += ["ε"] * has_epsilon
     is_wide = console.width >= BEST_WIDTH
-    if is_wide and any(summary.models and summary.best for summary in summaries):
+    if is_wide and any(summary.models and best_model_text(summary) for summary in summaries):
         columns.append("best")
     table = plain_table(columns, sides=f"<<<>>{'>' * has_epsilon}<", padding=(0, 1, 0, 0))
     for summary in summaries:
@@ -156,7 +158,7 @@ def run_show(
         metric.name: "not evaluated yet" if score is None else metric.text(score.value),
         **({MEAN_ERROR.name: error} if score and (error := MEAN_ERROR.text(score.mean_absolute_error)) else {}),
         **({"class means": means} if score and (means := means_text(score)) else {}),
-        **({"best": best} if (best := best_model_text(summary)) else {}),
+        **best_row(summary),
         **(
             {"measured on": REPORT_HALF}
             if score and summary.has_stop_rule and (summary.has.held_out or (summary.best and summary.best.halves))
@@ -173,6 +175,8 @@ def run_show(
         **(asyncio.run(_privacy_rows(run)) if summary.has.budget else {}),
         **further_settings(config),
     }
+    if summary.status == "running" and summary.has.labels:
+        rows |= asyncio.run(_device_row(run))
     if config.real_users:
         rows = _real_rows(summary, rows)
     elif config.visitors:
@@ -185,6 +189,17 @@ def run_show(
     for name, value in rows.items():
         table.add_row(name, value)
     console.print(table)
+
+
+async def _device_row(run: str) -> dict[str, str]:
+    """Return the status of a run that waits for a device, or no row."""
+    # Import it here, because it takes long and finished runs do not need it.
+    from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, NO_DEVICE_STATUS, lacks_client
+
+    async with reached("cli") as bus:
+        # A researcher's connection has no heartbeats.
+        is_waiting = isinstance(bus, Bus) and await lacks_client(bus, run)
+    return {"status": f"{NO_DEVICE_STATUS}: {NO_CLIENT}"} if is_waiting else {}
 
 
 def _real_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
@@ -222,7 +237,7 @@ async def _visitor_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
         view = RunView.of(await events_so_far(bus, summary.started.run))
     rows["models"] = str(summary.models) if config.is_endless else rows["models"]
     rows["users"] = (
-        f"{number_of(config.users, 'places')} in a round, each for up to {examples_per_user(summary.started)}"
+        f"{number_of(config.users, 'visitors')} in a round, each with up to {examples_per_user(summary.started)}"
     )
     rows["quorum"] = f"{config.quorum.fraction:.0%}, without a deadline"
     if summary.score:
@@ -300,10 +315,23 @@ def examples_per_user(started: RunStarted) -> str:
 
 def best_model_text(summary: RunSummary) -> str:
     """Return the value of the criterion and the round of the best model, such as ``74.2%, round 2``."""
-    if (best := summary.best) is None:
+    # With visitors, only the model of the pages counts.
+    if (best := summary.best) is None or summary.has.visitors:
         return ""
     value = criterion_text(best.criterion, best.reported if summary.has_stop_rule else best.score)
     return f"{value}, {best.name if best.round else 'base'}"
+
+
+def best_row(summary: RunSummary) -> dict[str, str]:
+    """Return a row for the best model, or no row. If the newest model looks better, the row says why."""
+    best, text = summary.best, best_model_text(summary)
+    if best is None or not text:
+        return {}
+    shown = best.reported if summary.has_stop_rule else best.score
+    if best.halves and summary.score and best.criterion.merit(summary.score) > best.criterion.merit(shown):
+        selected = criterion_text(best.criterion, best.halves.selection)
+        return {"chosen": f"{text}: the best on the half of the held-out examples that chooses a model ({selected})"}
+    return {"best": text}
 
 
 def _criterion_row(config: RunConfig, score: Score | None) -> dict[str, str]:

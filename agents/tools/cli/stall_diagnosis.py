@@ -53,6 +53,7 @@ WORK = {
     "evaluator": "evaluate the model",
 }
 """The job of each agent, for the message that it is missing."""
+NO_DEVICE_STATUS = "waiting for a device"
 NO_CLIENT = "no client is connected; start one: fedbus client --native 1, or open the dashboard: fedbus dashboard"
 NO_MASKING_CLIENT_LINE = (
     "every connected client has refused this run, or cannot mask updates, or has a token for another run; "
@@ -368,6 +369,18 @@ async def report_if_not_started(bus: Bus, run: str) -> None:
 
     async with stall_diagnosis(bus, view) as diagnosis, bus.follow(events_of(run)) as items, background(fold(items)):
         await diagnosis.report_if_not_started()
+
+
+async def lacks_client(bus: Bus, run: str) -> bool:
+    """Return whether a run waits only for a client. Without any client, this listens for ``QUIET_S`` seconds."""
+    async with stall_diagnosis(bus, RunView(run)) as diagnosis:
+        until = time.monotonic() + QUIET_S
+        while time.monotonic() < until:
+            if diagnosis.heartbeats.clients():
+                return False
+            await asyncio.sleep(POLL_S)
+        diagnosis.view = RunView.of(await events_so_far(bus, run))
+        return NO_CLIENT in await diagnosis.missing()
 
 
 class _StalledRuns:

@@ -44,6 +44,7 @@ from fedbus.agents.tools.cli.event_lines import (
     task_type_of,
     waiting_line,
 )
+from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, NO_DEVICE_STATUS
 from fedbus.agents.tools.cli.terminal_layout import (
     Listing,
     bar,
@@ -137,7 +138,8 @@ class RunPicture:
         yield from (_row(*line) for line in visitor_lines(visitors_report(view)).items())
 
     def _headline(self) -> RenderableType:
-        view, status = self.view, self.view.status
+        view = self.view
+        status = NO_DEVICE_STATUS if NO_CLIENT in self.missing else view.status
         took = seconds_between(view.started_at, view.last_at if view.finished else self.now) or 0
         done = sum(round_.published_at is not None for round_ in view.rounds.values())
         left = None if view.real_users and self.missing else time_left(view, self.now).run
@@ -247,7 +249,7 @@ def _scores(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableTyp
         yield _row("loss", f"{LOSS.text(losses[0])} ", (curve, "magenta"), f" {LOSS.text(losses[-1])}")
     if result := result_text(view):
         yield _row("result" if view.finished else "so far", result)
-    if better := view.best_before_newest:
+    if (better := view.best_before_newest) and not view.visitors:
         yield _row("best", f"{better.name}, {best_text(view, better)}")
     if first.backdoor is not None and last.backdoor is not None:
         yield _row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))

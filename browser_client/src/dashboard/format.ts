@@ -1,7 +1,7 @@
 /** Format numbers, times and sizes for the dashboard, and describe the states of users and runs. */
 import { absentHelpers } from '../runs/privacy';
 import { awaitedUsers } from '../runs/real_users';
-import { awaitedHelpers, countedUpdates, type RoundView, type TaskView } from '../runs/round_view';
+import { awaitedHelpers, countedUpdates, isReplaced, type RoundView, type TaskView } from '../runs/round_view';
 import { roundsDone, roundsNeeded, type RunClient, type RunView } from '../runs/run_view';
 import { expectedExamples, type RunStart } from '../runs/settings_table';
 import type { Pool } from '../runs/visitors';
@@ -98,6 +98,8 @@ export const workerOf = (has: RunView['has']): string =>
 /** Name a round in the middle of a sentence. Round 0 is the base model. */
 export const roundName = (round: number): string => (round === 0 ? 'the base model' : `round ${round}`);
 
+export const modelName = (round: number): string => (round === 0 ? roundName(0) : `the model of round ${round}`);
+
 export const roundRange = ({ first, last }: Pool): string =>
   first === last ? `round ${last}` : `rounds ${first} to ${last}`;
 
@@ -145,6 +147,7 @@ export const USER_STATES = [
   'stale',
   'excused',
   'dropped',
+  'replaced',
 ] as const;
 export type UserState = (typeof USER_STATES)[number];
 
@@ -153,6 +156,7 @@ export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
   labelled: 'has labels, no task yet',
   free: 'no visitor has sent this update',
   dropped: 'the round ended without a model',
+  replaced: 'a later update of the same visitor contains these answers',
   assigned: 'has a task, and no update yet',
   predicting: "a client predicts labels for the user's examples",
   training: "a client trains on the user's examples",
@@ -185,6 +189,8 @@ export function userCells(view: RunView, round: RoundView | null, start: RunStar
     // After the run has ended, no client works on its tasks.
     const state =
       task.state === 'working' && view.finished_at !== null ? 'assigned' : stateOf(task, round!, progress?.phase);
+    // A visitor has one cell, however often it has answered.
+    if (state === 'replaced') continue;
     cells.push({ user: task.user, state, share, client: task.client, isHostile: view.attackers.has(task.user) });
   }
   // Once a round has tasks, leave out the users that it did not select. Their cells would seem to wait for a task.
@@ -213,7 +219,9 @@ export function currentTask(view: RunView, { client, progress }: RunClient): str
   return `${task.user}: ${ACTIVITIES.get(progress.phase) ?? progress.phase}`;
 }
 
-export function stateOf({ state, code }: TaskView, round?: RoundView, phase?: string): UserState {
+export function stateOf(task: TaskView, round?: RoundView, phase?: string): UserState {
+const { state, code } = task;
+if (round && isReplaced(round, task)) return 'replaced';
   if (round?.has.visitors && (state === 'assigned' || (state === 'working' && round.ended))) return 'free';
   if (round?.isDropped && (state === 'submitted' || state === 'accepted')) return 'dropped';
   if (code === EXCUSED) return 'excused';
@@ -246,6 +254,7 @@ export function statusText(view: RunView, round: RoundView | null): string {
   }
   if (round === null) return view.status === 'waiting' ? 'round 1 has not been started' : 'planning round 1';
   if (round.planned_at === null) return `planning round ${round.round}`;
+  if (view.visitors?.choice.taken_out.has(round.round) && round.model === null) return 'taking answers out';
   if (view.has.visitors && round.ended_at === null)
     return `learning from visitors: round ${round.round} has ${countedUpdates(round)} of ${quantity(round.users, 'updates')}`;
   if (view.has.visitors && (round.failed || round.model !== null)) return `round ${round.round} has ended`;

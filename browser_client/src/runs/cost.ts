@@ -1,4 +1,6 @@
 /** The bytes and seconds that the rounds of a run cost. Mirrors agents/core/views/cost.py, which says what counts. */
+import { TOKENIZER } from '../schemas/generated/constants';
+import type { Manifest } from '../schemas/generated/manifest';
 import { encodedSize } from '../training/encoding';
 import type { DataOf, KnownEvent } from './entry';
 import { secondsBetween } from './timing';
@@ -30,13 +32,13 @@ export class RunCost {
     const planned = this.#plans.get(round);
     if (this.#started === null || planned === undefined) return;
     const [plan, plannedAt] = planned;
-    const { strategy, training, protection, fit } = this.#started.config;
+    const { strategy, training, protection } = this.#started.config;
     const keepsState = strategy === 'scaffold' || training.personal.length > 0 || training.ditto > 0;
     const hasControl = strategy === 'scaffold' && plan.server_state !== null;
     const hasState = keepsState && (round > 1 || this.#started.forked_from !== null);
     // Control variates and states are float32 vectors as long as the model.
     const vector = plan.base_model.size;
-    const unmasked = fit === null ? training.encoding : 'sums';
+    const unmasked = plan.sums === 0 ? training.encoding : 'sums';
     const update = encodedSize(protection === null ? unmasked : 'masked', plan.sums || Math.floor(vector / 4));
     const sends = Number(this.#started.partition !== 'central');
     const cost = {
@@ -50,4 +52,13 @@ export class RunCost {
     const sum = (key: keyof Cost): number => this.total[key] + cost[key];
     this.total = { bytes_up: sum('bytes_up'), bytes_down: sum('bytes_down'), seconds: sum('seconds') };
   }
+}
+
+/** Rough size of the compressed engine and scripts in a browser without a GPU. */
+const ENGINE_BYTES = 4e6;
+
+/** Estimate what a visitor downloads once, before its first prediction. That is far more than the cost of the rounds. */
+export function visitorBytes({ engines, files }: Manifest): number {
+  const roles = new Set([...(engines['step'] ?? Object.keys(files)), 'trainable', TOKENIZER]);
+  return [...roles].reduce((bytes, role) => bytes + (files[role]?.size ?? 0), ENGINE_BYTES);
 }

@@ -180,8 +180,19 @@ export function awaitedHelpers(view: RoundView): readonly string[] {
   return phaseOf(view) === 'closed' ? view.has.helpers.filter((name) => !answered.has(name)) : [];
 }
 
-/** Return the number of updates that count so far. */
-export const countedUpdates = ({ counts }: RoundView): number => counts.submitted + counts.accepted;
+/** Return the number of updates that count so far. Those of one visitor count as one. */
+export function countedUpdates({ counts, has, tasks }: RoundView): number {
+  if (!has.visitors) return counts.submitted + counts.accepted;
+  const visitors = [...tasks.values()].filter(isCounted).map(({ client }) => client);
+  return new Set(visitors).size;
+}
+
+/** Return true if the visitor has sent a later update in this round, as visitors with class sums do. */
+export function isReplaced({ has, tasks, sequences }: RoundView, task: TaskView): boolean {
+  if (!has.visitors || !isCounted(task)) return false;
+  const isLater = (other: TaskView): boolean => sequences.get(other.user)! > sequences.get(task.user)!;
+  return [...tasks.values()].some((other) => other.client === task.client && isCounted(other) && isLater(other));
+}
 
 /** Return the share of the users' labelled examples whose label the base model predicted, once the round has closed. */
 export const baseAgreement = ({ missing, compared_images, agreeing_images }: RoundView): number | null =>

@@ -2,6 +2,7 @@
 import { MOST_POOLS, POOLED_EXAMPLES } from '../schemas/generated/results';
 import type { RunContents } from './contents';
 import type { DataOf, KnownEvent } from './entry';
+import { ModelChoice } from './model_choice';
 
 export type Pool = Record<'first' | 'last' | 'count' | 'right', number>;
 
@@ -9,21 +10,33 @@ export class VisitorsView {
   readonly totals = new Map<string, readonly [number, number]>();
   /** What each round's visitors have reported. */
   readonly scores = new Map<number, Pool>();
-  readonly went_back = new Map<number, number>();
-  shared_round = 0;
-  readonly #madeIn: Map<string, number>;
+  readonly choice: ModelChoice;
   readonly #cap: number;
+  #removable: ReturnType<ModelChoice['removable']> | null = null;
 
-  constructor(
-    { base_model, config }: DataOf<'fedbus.run.started'>,
-    private readonly has: RunContents,
-  ) {
-    this.#madeIn = new Map([[base_model.sha256, 0]]);
-    this.#cap = config.images_per_user;
+  constructor(started: DataOf<'fedbus.run.started'>, private readonly has: RunContents) {
+    this.choice = new ModelChoice(started);
+    this.#cap = started.config.images_per_user;
+  }
+
+  get shared_round(): number {
+    return this.choice.round;
+  }
+
+  get went_back(): ReadonlyMap<number, number> {
+    return this.choice.went_back;
+  }
+
+  /** The result of `ModelChoice.removable`, kept until the next event because each row of a table asks for it. */
+  get removable(): ReadonlyMap<number, ReadonlySet<string>> {
+    return (this.#removable ??= this.choice.removable());
   }
 
   /** Apply the run's next event. */
-  fold({ type, data }: KnownEvent): void {
+  fold(event: KnownEvent): void {
+    this.choice.fold(event);
+    this.#removable = null;
+    const { type, data } = event;
     if (type === 'fedbus.update.submitted') {
       const [judged, corrected] = this.totals.get(data.client) ?? [0, 0];
       this.totals.set(data.client, [data.metrics.judged, data.metrics.corrected]);
@@ -31,12 +44,8 @@ export class VisitorsView {
       const wrong = Math.max(0, Math.min(data.metrics.corrected - corrected, added));
       if (added > 0 && this.has.user_figures) this.#add(data.round, added, added - wrong);
     } else if (type === 'fedbus.model.published') {
-      this.#madeIn.set(data.model.sha256, (this.shared_round = data.round));
       const accuracy = data.privacy?.accuracy ?? null;
       if (accuracy !== null) this.#add(data.round, data.updates, data.updates * accuracy);
-    } else if (type === 'fedbus.round.planned') {
-      const origin = this.#madeIn.get(data.base_model.sha256) ?? this.shared_round;
-      if (origin !== this.shared_round) this.went_back.set(data.round, (this.shared_round = origin));
     }
   }
 

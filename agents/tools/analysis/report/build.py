@@ -10,6 +10,7 @@ from typing import Literal
 from pydantic import Field
 
 from fedbus.agents.core.learning.scores import ConfusionCounts, EvaluationDetails
+from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.events import ModelEvaluated
@@ -67,6 +68,8 @@ class VisitorsReport(Frozen):
     corrections: int | None = Field(description="new examples that the model got wrong; also null for a quantity")
     pools: list[Pool] = Field(description="scores on examples that the model had not seen")
     shared_round: int = Field(description="the round whose model pages get; 0 is the base model")
+    held_back: int | None = Field(default=None, description="the newest round, if it is too much worse for pages")
+    head: HeadCounts | None = Field(default=None, description="with class sums, what the model of the pages rests on")
 
 
 class ClientCounts(Frozen):
@@ -364,12 +367,15 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
     """Return what the visitors have reported, or None for another kind of run."""
     if (visitors := view.visitors) is None:
         return None
+    choice = visitors.choice
     return VisitorsReport(
         count=len(visitors.totals),
         new_examples=visitors.examples.total() if view.has.user_figures else None,
         corrections=visitors.corrections.total() if view.has.user_figures and view.has.classes else None,
         pools=visitors.pools,
-        shared_round=visitors.shared_round,
+        shared_round=choice.round,
+        held_back=choice.newest if choice.held_back.get(choice.newest) == "worse" else None,
+        head=choice.models[choice.round].head,
     )
 
 

@@ -57,7 +57,7 @@ def visitor_rounds(rounds: Sequence[RoundReport], metric: Measure, places: int) 
         "round": [row.round or "base" for row in rounds],
         "back to": ["base" if row.went_back_to == 0 else row.went_back_to for row in rounds],
         f"held-out {metric.name}": [metric.text(metric.of(row)) or None for row in rounds],
-        "places": [
+        "visitors": [
             "dropped" if it.failed else f"{it.updates_accepted}/{places}" if it.round else None for it in rounds
         ],
         "new examples": [row.new_examples for row in rounds],
@@ -81,7 +81,18 @@ def visitor_lines(report: VisitorsReport | None) -> dict[str, str]:
         basis = number_of(pool.count, "new examples" if reported else "masked updates")
         basis = basis if reported else f"the examples of {basis}"
         lines[label] = f"{pool.right / pool.count:.0%} right on {basis} in {rounds}, as reported"
-    return lines | {"shared": "the model of " * bool(report.shared_round) + name_of(report.shared_round)}
+    return lines | {"shared": _shared_text(report)}
+
+
+def _shared_text(report: VisitorsReport) -> str:
+    text = f"the model of round {report.shared_round}" if report.shared_round else name_of(0)
+    if head := report.head:
+        text += f", from {number_of(head.answers, 'answers')}"
+        if head.doubted:
+            text += f", without {head.doubted} that the trusted examples contradict"
+    if report.held_back is not None:
+        text += f"; round {report.held_back} is clearly worse, and held back"
+    return text
 
 
 def real_users_table(report: RunReport) -> TextTable:

@@ -144,7 +144,7 @@ def results_in_words(report: RunReport) -> list[str]:
         after = f"{metric.text(own[newest])} after round {newest}, " if newest else ""
         base = f"{metric.text(own[0])} with the base model" if 0 in own else ""
         lines.append(f"own {things}: {after}{base}".removesuffix(", "))
-    if best := best_in_words(report):
+    if (best := best_in_words(report)) and not report.visitors:
         lines.append(best)
     criterion = Criterion.parse(report.best_by)
     values, merits = report.values_by_round(criterion), _merits(report)
@@ -172,7 +172,8 @@ def cost_in_words(report: RunReport) -> str:
     cost, rounds = report.cost, sum(row.megabytes_up is not None for row in report.rounds)
     up, down = (f"{size:.3g}" if size < 100 else f"{size:,.0f}" for size in (cost.megabytes_up, cost.megabytes_down))
     time = f"{duration(cost.seconds)}{' of virtual time' * cost.is_virtual} in {number_of(rounds, 'rounds')}"
-    return f"cost: {up} MB up, {down} MB down, {time}" if rounds else ""
+    further = "; each visitor also downloads the whole model once, whose size is in report.html" if report.visitors else ""
+    return f"cost: {up} MB up, {down} MB down, {time}{further}" if rounds else ""
 
 
 def _merits(report: RunReport) -> dict[int, float]:

@@ -5,7 +5,7 @@ import { absentHelpers } from '../../runs/privacy';
 import { problemOf } from '../../runs/real_users';
 import { currentRound, roundsDone, type RunView } from '../../runs/run_view';
 import { secondsBetween } from '../../runs/timing';
-import { asSentence, capital, quantity, shortList, statusText } from '../format';
+import { asSentence, capital, modelName, quantity, shortList, statusText } from '../format';
 
 export interface Situation {
   readonly tone: 'working' | 'waiting' | 'done' | 'stopped' | 'failed';
@@ -13,7 +13,7 @@ export interface Situation {
   /** Whole sentences. They can contain text from events. */
   readonly text: string;
   /** The next step of the owner, if there is one. */
-  readonly step?: 'add-device' | 'start' | 'embed' | 'see-sites' | 'see-helpers' | 'download' | 'try-again';
+  readonly step?: 'add-device' | 'start' | 'embed' | 'see-rounds' | 'see-sites' | 'see-helpers' | 'download' | 'try-again';
 }
 
 /** What the gateway knows beyond the run's events. */
@@ -46,11 +46,29 @@ export function situationOf(view: RunView, presence: Presence): Situation {
     const text = 'Put the model on your page, or share a link to it.';
     return { tone: 'waiting', title: 'Waiting for the first visitor', text, step: 'embed' };
   }
+  if (heldBackText(view) !== '') {
+    const text = `${heldBackText(view)} Pages keep ${modelName(view.visitors!.shared_round)}.`;
+    return { tone: 'waiting', title, text, step: 'see-rounds' };
+  }
   const troubles = siteTroubles(view, presence);
   if (troubles.length > 0) {
     return { tone: 'waiting', title, text: `Check the sites: ${shortList(troubles, 3)}.`, step: 'see-sites' };
   }
   return { tone: 'working', title, text: outlook(view, presence) };
+}
+
+/** Say why pages do not get the newest model. Empty if they do, or if its score is only on the way. */
+export function heldBackText({ visitors }: RunView): string {
+  if (visitors === null) return '';
+  const { newest, held_back } = visitors.choice;
+  switch (held_back.get(newest)) {
+    case 'worse':
+      return `Round ${newest} is held back, because it is clearly worse on the held-out examples.`;
+    case 'failed':
+      return `Round ${newest} is held back, because it could not be measured.`;
+    default:
+      return '';
+  }
 }
 
 function lacksDevice(view: RunView, { now, devices }: Presence): boolean {

@@ -91,6 +91,8 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
       return <StartButton run={run} />;
     case 'embed':
       return <Jump to="embed">Get the code</Jump>;
+    case 'see-rounds':
+ return <Jump to="rounds">Review the rounds</Jump>;
     case 'see-sites':
       return <Jump to="sites">Show the sites</Jump>;
     case 'see-helpers':

@@ -1,0 +1,62 @@
+/** Which model the pages of a run with visitors get, what it rests on, and the code that embeds it. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import type { HeadCounts } from '../../schemas/generated/events';
+import { EmbedCode } from '../embed/embed_code';
+import { modelName, quantity, roundName } from '../format';
+import type { OpenRun } from '../model';
+import { Card } from '../parts/elements';
+import { useCommands } from './command';
+import { heldBackText } from './situation';
+import { Answer, UseModel } from './undo';
+
+export function YourPages({ run }: { run: OpenRun }): JSX.Element {
+  const { view, isLive } = run.playback;
+  const { choice, totals } = view.visitors!;
+  const commands = useCommands(run);
+  // Leave the code open when the first visitor comes, because its token is shown only once.
+  const [isNew] = useState(totals.size === 0);
+  const { head, parent } = choice.models.get(choice.round)!;
+  const isOpen = run.feed !== null && isLive && view.finished_at === null;
+  const targets = new Set(choice.round === 0 ? [] : [parent, 0]);
+  const buttons = commands.isAllowed && (
+    <div class="tools">
+      {[...targets].map((round) => (
+        <UseModel key={round} round={round} commands={commands}>
+          {round === 0 ? 'Start over' : `Go back to ${roundName(round)}`}
+        </UseModel>
+      ))}
+    </div>
+  );
+  return (
+    <Card title="Your pages" id="visitors" aside={buttons}>
+      <Answer commands={commands} />
+      <p>
+        Pages get <b>{modelName(choice.round)}</b>. {head !== null && basisText(head)}
+      </p>
+      <p class="lead">
+        {view.has.held_out
+          ? heldBackText(view) || 'A new model is held back if it is clearly worse on the held-out examples.'
+          : 'Without held-out examples, they get every new model, also a worse one.'}
+      </p>
+      {isOpen && !commands.isAllowed && choice.round > 0 && (
+        <p class="lead">
+          To go back: <code>fedbus round start {view.run} --from {parent}</code>
+        </p>
+      )}
+      {isOpen && (
+        <details id="embed" open={isNew}>
+          <summary>Code for your page</summary>
+          <EmbedCode run={view.run} />
+        </details>
+      )}
+    </Card>
+  );
+}
+
+function basisText({ answers, trusted, doubted }: HeadCounts): string {
+  const own = trusted > 0 ? ` and ${quantity(trusted, 'trusted examples')}` : '';
+  const basis = `It rests on ${quantity(answers, 'answers')}${own}.`;
+  if (doubted === 0) return basis;
+  return `${basis} It leaves out ${quantity(doubted, 'answers')} that the trusted examples contradict.`;
+}
