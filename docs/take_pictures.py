@@ -193,7 +193,7 @@ def keep(name: str, picture: bytes) -> None:
 async def run(page: Page) -> None:
     """Show a finished run."""
     await go(page, "runs/shop")
-    await page.set_viewport_size({"width": WIDTH, "height": 1240})
+    await page.set_viewport_size({"width": WIDTH, "height": 1270})
     await expect(page.locator(".correction canvas[width]")).to_have_count(7)
     await expect(page.locator(".heading .chip")).to_have_text("completed")
 
@@ -201,7 +201,7 @@ async def run(page: Page) -> None:
 async def privacy(page: Page) -> None:
     """Show a finished protected run."""
     await go(page, "runs/clinics")
-    await page.set_viewport_size({"width": WIDTH, "height": 960})
+    await page.set_viewport_size({"width": WIDTH, "height": 1020})
     await expect(page.locator(".heading .chip")).to_have_text(["completed", "masked"])
 
 
@@ -260,6 +260,7 @@ async def time_machine(page: Page) -> None:
     await page.locator(".event").nth(2).click()
     await page.get_by_role("button", name="Show the run at this event").click()
     await go(page, "runs/shop")
+    await page.set_viewport_size({"width": WIDTH, "height": 960})
     await expect(page.locator(".heading .chip").first).to_have_text("running")
 
 

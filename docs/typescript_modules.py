@@ -371,7 +371,7 @@ CHECKS = {
     "ClassScores.confusion": f"listOr({_MATRIX}, {_SPARSE_MATRIX})",
     # `used_classes` are the classes that a page has named, in a model that it has exported.
     "Manifest.base": "optional(record({ resizing: optional(Resizing), processor: anything, config: anything, "
-    "used_classes: optional(list(text(), 2)) }))",
+    "used_classes: optional(list(text(), 2)), head_from_names: anything }))",
     "UploadEntry.options": "named(listOr(list(text()), scalar))",
     "Manifest.model": "byField({ values: VectorSpec, vocabulary: TextClassifierSpec, tokens: TextSpec }, ImageSpec)",
 }

@@ -30,7 +30,7 @@ DROP = """bytes => {
 }"""
 RECORD_SHIFTS = """() => {
     window.shifted = [];
-    const record = ({ node }) => node?.parentElement?.closest('.overview') && shifted.push(node.textContent);
+    const record = ({ node }) => node?.parentElement?.closest('#run-status, #quality') && shifted.push(node.textContent);
     new PerformanceObserver((list) => list.getEntries().flatMap(({ sources }) => sources).forEach(record))
         .observe({ type: 'layout-shift' });
 }"""
@@ -38,7 +38,7 @@ RECORD_SHIFTS = """() => {
 FITS = "(element, text) => { element.textContent = text; return element.scrollWidth <= element.clientWidth }"
 VIEWS = ("", f"runs/{RUN}", f"runs/{RUN}/rounds/{SLOW}", f"runs/{RUN}/rounds/{SLOW}/users/{REFUSED}")
 MORE_VIEWS = (f"runs/{RUN}/events/5", f"runs/{RUN}/settings", f"compare/{RUN}/other", "nowhere")
-ALL_READ = re.compile(r"^(\d+) / \1$")
+ALL_READ = re.compile(r"^event (\d+) of \1$")
 """Text of the time slider after the page has read all events. It reads them in several parts."""
 
 
@@ -70,17 +70,21 @@ async def test_why_a_round_was_slow_is_found_in_three_clicks(page: Page) -> None
     await page.locator("#users .fall").first.click()
     await expect(page.locator("h1")).to_have_text(SLOWEST)
     # This user has trained for only two steps, which make no curve.
-    await expect(page.get_by_role("region", name="Events")).to_be_visible()
+    await expect(page.locator("#user-events")).to_be_visible()
     await expect(page.locator(".chart")).to_have_count(0)
 
 
 async def test_held_out_accuracy_leads_and_charts_have_numbers(page: Page) -> None:
     await go(page, f"runs/{RUN}")
-    await expect(page.locator("#subject")).to_contain_text(re.compile("images of 12 users.*Strategy: fedavg"))
+    await expect(page.locator("#subject")).to_contain_text(re.compile("Images of 12 users.*Federated averaging"))
     await expect(page.locator(".figure").first).to_contain_text("accuracy on held-out images")
     legend = page.locator(".u-legend").first
     await expect(legend.locator(".u-label")).to_have_text(["round", "held-out images", "base model", "own images"])
-    await expect(legend.locator(".u-value").last).to_have_text("0.0% (round 3)")
+    await expect(legend.locator(".u-value").last).to_have_text("")
+    await expect(page.locator(".alternatives li")).to_contain_text(["Round 4", "Base model", "Always"])
+    await expect(page.locator(".margin")).to_contain_text("points above the base model")
+    await expect(page.locator("#rounds")).to_contain_text("the newest model has no such figure")
+    await expect(page.locator("main")).not_to_contain_text(re.compile(r"quorum|task\.assigned|\bRUN\b"))
     await expect(legend.locator(".u-marker").nth(2)).to_have_css("border-top-style", "dashed")
     await expect(page.locator("#classes .change").first).to_have_text(re.compile(r"^\d+ → \d+ of \d+$"))
     await expect(page.locator("#lowest-users .change").first).to_have_text(re.compile(r"^\d+% → \d+%$"))
@@ -196,15 +200,8 @@ async def test_nothing_jumps_or_is_covered_on_a_phone(page: Page) -> None:
     await go(page, f"runs/{RUN}")
     await expect(page.locator("#user-results")).to_be_visible()
     assert await page.evaluate("window.shifted") == []
-    tops = await page.locator(".figure").evaluate_all("all => all.map(each => each.getBoundingClientRect().top)")
-    curve, slider = (
-        await page.locator("#curves canvas").first.bounding_box(),
-        await page.locator(".scrubber").bounding_box(),
-    )
-    assert curve is not None
-    assert slider is not None
-    assert [top < curve["y"] for top in tops] == [True] * 2 + [False] * 3
-    assert curve["y"] + curve["height"] <= slider["y"]
+    for part in ("#run-status", ".leading", ".alternatives"):
+        await expect(page.locator(part)).to_be_in_viewport(ratio=1)
     await expect(page.locator("#rounds .scroll")).to_have_css("background-image", re.compile("gradient"))
     heights = await page.locator("#confusion h2, #clients h2").evaluate_all("all => all.map(h2 => h2.offsetHeight)")
     assert heights[0] == heights[1], "a heading beside buttons has one line"
@@ -223,24 +220,27 @@ async def test_nothing_jumps_or_is_covered_on_a_phone(page: Page) -> None:
 async def test_the_time_slider_goes_to_any_event_and_plays(page: Page) -> None:
     await go(page, f"runs/{RUN}")
     scrubber = page.locator(".scrubber")
+    await expect(page.locator("#quality")).to_be_visible()
+    await expect(scrubber).to_have_count(0)
+    await page.locator("#replay").click()
     position = scrubber.locator("small")
     await expect(position).to_have_text(ALL_READ)
-    all_events = int(re.split(r" / ", await position.inner_text())[1])
+    all_events = int(re.split(r" of ", await position.inner_text())[1])
     await scrubber.get_by_label("Time of the run").focus()
     await page.keyboard.press("Home")
-    await expect(position).to_have_text(f"1 / {all_events}")
+    await expect(position).to_have_text(f"event 1 of {all_events}")
     await expect(page.locator(".figures")).to_contain_text("0 / 4")
     # The slow round has 9 seconds without an event, which is more than such a step.
     for _ in range(20):
         await page.keyboard.press("PageUp")
-    await expect(position).to_have_text(f"{all_events} / {all_events}")
+    await expect(position).to_have_text(f"event {all_events} of {all_events}")
     await page.keyboard.press("Home")
     await expect(scrubber.locator("output")).to_have_attribute("aria-live", "off")
     await scrubber.get_by_role("button", name="Next event").click()
-    await expect(position).to_have_text(f"2 / {all_events}")
+    await expect(position).to_have_text(f"event 2 of {all_events}")
     await scrubber.get_by_label("Speed").select_option("100")
     await scrubber.get_by_role("button", name="Play").click()
-    await expect(position).to_have_text(f"{all_events} / {all_events}")
+    await expect(position).to_have_text(f"event {all_events} of {all_events}")
     await expect(page.locator(".figures")).to_contain_text("4 / 4")
     # In the middle of the run, the numbers below a curve are the latest at that time.
     await scrubber.get_by_label("Time of the run").click()
@@ -248,15 +248,16 @@ async def test_the_time_slider_goes_to_any_event_and_plays(page: Page) -> None:
 
 
 async def test_a_chart_keeps_its_latest_data_when_the_colour_scheme_changes(page: Page) -> None:
-    await go(page, f"runs/{RUN}/settings")
+    await go(page, f"runs/{RUN}/events")
+    await page.locator("#replay").click()
     await page.get_by_label("Time of the run").press("Home")
     await go(page, f"runs/{RUN}")
     legend = page.locator(".u-legend").first
-    await expect(page.locator("#curves")).to_contain_text("no values")
+    await expect(page.locator("#quality")).to_contain_text("No score yet")
     await expect(legend).to_have_count(0)
     await page.get_by_label("Time of the run").click()
     await expect(legend).to_be_visible()
-    await page.get_by_role("button", name="Latest", exact=True).click()
+    await page.get_by_role("button", name="Back to the present").click()
     await expect(legend).to_contain_text("83.5%")
     await page.emulate_media(color_scheme="dark")
     await expect(legend).to_contain_text("83.5%")
@@ -268,6 +269,7 @@ async def test_results_stay_on_the_page_while_those_of_another_round_load(page: 
     await base.click()
     rounds = page.locator(".figures .figure", has_text="rounds completed").locator("dd")
     await expect(rounds).to_have_text("4 / 4")
+    await page.locator("#replay").click()
     previous = page.get_by_role("button", name="Previous event")
     while await rounds.inner_text() == "4 / 4":
         await previous.click()
@@ -367,7 +369,8 @@ async def test_a_rare_class_leads_the_headline_and_has_measures_for_each_model(c
     page = await chromium.new_page()
     await page.goto(viewer.as_uri())
     await page.evaluate(DROP, list(recording_of(stream, {digest: each | rare for digest, each in details.items()})))
-    await expect(page.locator(".figure").first).to_have_text("60.0% +60.0recall of fraud on 10 held-out images")
+    await expect(page.locator(".figure").first).to_have_text("60.0%recall of fraud on 10 held-out images")
+    await expect(page.locator(".margin")).to_have_text("60.0 points above always “fine”")
     # These details have no AUC, like those of earlier versions.
     fraud = page.locator("#classes tr", has_text="fraud rare").locator("td")
     await expect(fraud).to_have_text(["75.0%", "60.0%", "66.7%", "10"])
@@ -392,12 +395,12 @@ async def test_a_simulation_that_stopped_early_has_the_figures_of_its_report(
     await expect(page.locator("#ended")).to_contain_text("No gain in 1 round")
     await expect(page.locator(".figure").first).to_contain_text(f"{report.final.of_class:.1%}")
     await expect(page.locator(".figure").first).to_contain_text("F1 of shirt on the report half")
-    await expect(page.locator(".figure", has_text="best model")).to_contain_text(f"{report.best.of_class:.1%}")
-    await expect(page.locator(".figure", has_text="rounds completed").locator("dd")).to_have_text(
+    await expect(page.locator(".figure", has_text=re.compile("(best|chosen) model"))).to_contain_text(f"{report.best.of_class:.1%}")
+    await expect(page.locator(".figure", has_text="completed").locator("dd")).to_have_text(
         str(len(report.rounds))
     )
     await expect(page.locator("#rounds tbody tr")).to_have_count(min(10, len(report.rounds)))
-    await expect(page.locator("#cost")).to_contain_text(f"{report.cost.megabytes_up:.3g} MB up")
+    await expect(page.locator("#subject")).to_contain_text(f"{1_000 * report.cost.megabytes_up:.0f} kB up")
     await expect(page.locator("#curves figcaption").first).to_have_text("F1 of shirt on held-out images by round")
     await page.get_by_label("Metric").select_option("auc")
     await expect(page.locator("#curves table").first).to_contain_text(f"{report.rounds[-1].auc:.3f}")
@@ -444,6 +447,7 @@ async def test_the_rounds_of_a_long_run_have_pages(chromium: Browser, viewer: Pa
     await expect(links).to_have_text([f"Round {number}" for number in range(5, 0, -1)])
     await expect(page.get_by_role("button", name="Next page")).to_be_disabled()
     # In the middle of the run, the chosen page does not exist yet.
+    await page.locator("#replay").click()
     await page.get_by_label("Time of the run").click()
     await expect(links.last).to_have_text("Round 1")
     await page.close()

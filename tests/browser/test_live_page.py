@@ -149,7 +149,11 @@ async def test_a_missing_run_is_reported_requested_once_and_shown_when_it_starts
         assert requests.count("/runs/nobody/events") == 1
         await system.start("nobody", users=1, go=False)
         await expect(page.locator(".heading .chip")).to_have_text("waiting")
-        await expect(page.locator(".heading")).to_contain_text("round 1 has not been started")
+        await expect(page.locator("#run-status")).to_contain_text("Round 1 has not been started")
+        await page.set_viewport_size({"width": 390, "height": 700})
+        await page.get_by_role("button", name="Start now").click()
+        await expect(page.locator("#run-status h2")).to_have_text("Waiting for a device")
+        await expect(page.get_by_role("link", name="Train in this tab")).to_be_in_viewport(ratio=1)
         await page.close()
 
 

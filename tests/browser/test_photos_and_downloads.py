@@ -119,7 +119,7 @@ async def test_dashboard_and_report_show_the_same_photos_and_table(
     await expect(page.locator(".outcomes h3 b")).to_have_text(counts)
     await expect(page.locator("#photos")).to_contain_text("This file contains")
     assert await correction(page) == images
-    await expect(page.locator("#downloads")).to_contain_text("fedbus model export RUN --round")
+    await expect(page.locator("#downloads")).to_contain_text("fedbus model export shop --round")
     assert (await download(page, "Table", tmp_path / "offline")).read_text() == table
 
 
@@ -141,7 +141,7 @@ async def test_a_watcher_gets_neither_photos_nor_the_model(finished: Finished, p
     for path in ("photos", "rounds/1/model.zip", "report-with-photos.html"):
         assert (await get(finished, path, finished.watcher)).status_code == 403
     await page.goto((await download(page, "Report", tmp_path)).as_uri())
-    await expect(page.locator("#no-photos")).to_contain_text("fedbus report RUN --photos")
+    await expect(page.locator("#no-photos")).to_contain_text("fedbus report shop --photos")
 
 
 async def test_the_gateway_says_why_it_sends_no_file(finished: Finished, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -33,8 +33,9 @@ async def test_pages_show_the_privacy_and_no_blank_metrics(chromium: Browser, vi
     await expect(privacy).to_contain_text(f"ε = {epsilon:g} so far")
     await expect(privacy).to_contain_text("simulated noise, no protection")
     await expect(privacy.locator(".helpers .chip")).to_have_text(["joined", "joined"])
-    await expect(page.locator("#ended")).to_contain_text("complete after 1 round. The privacy budget is spent")
-    await expect(main.locator(".figure", has_text="rounds completed").locator("dd")).to_have_text("1")
+    await expect(page.locator("#ended")).to_contain_text("complete after 1 round")
+    await expect(page.locator("#ended")).to_contain_text("The privacy budget is spent")
+    await expect(main.locator(".figure", has_text="round completed").locator("dd")).to_have_text("1")
     await expect(page.locator("#rounds tbody")).to_contain_text(f"{epsilon:g}")
     await expect(main).not_to_contain_text("on own images")
 

@@ -37,9 +37,10 @@ async def test_pages_and_commands_count_visitors_and_follow_the_shared_model(chr
     await page.goto(dashboard)
     await expect(page.locator("td.progress")).to_have_text("2")
     await go(page, "runs/birds")
-    await expect(page.locator(".heading")).to_contain_text("waiting for visitors: 1 of 2 places")
+    await expect(page.locator("#run-status")).to_contain_text("Learning from visitors: round 4 has 1 of 2 updates")
     await expect(page.locator(".figure dd:visible")).to_have_text(["90%", "6", "110", "26", "2"])
-    await expect(page.locator("#visitors")).to_contain_text("fedbus round start birds --from ROUND")
+    await expect(page.locator("#visitors")).to_contain_text("Pages get the model of round 1")
+    await expect(page.locator("#subject")).to_contain_text("MB for each visitor")
     async with page.expect_download(timeout=300_000) as download:
         await page.get_by_role("button", name="Model of round 1").click()
     with ZipFile(await (await download.value).path()) as archive:
@@ -52,7 +53,7 @@ async def test_pages_and_commands_count_visitors_and_follow_the_shared_model(chr
     await page.goto((shell.folder / "runs/birds/report.html").as_uri())
     await page.evaluate(AXE.read_text())
     for view, text in {
-        "": "Latest events",
+        "": "Pages get the model of round 1",
         "/rounds/3": "The round was dropped",
         "/rounds/4": "goes back to round 1",
         "/rounds/1/users/place-1-r1": "as the visitor reports",

@@ -23,6 +23,7 @@ async def test_without_clients_each_command_prints_once_how_to_start_one(shell: 
     assert (await shell.run("round", "start", "shop")).splitlines() == ["round 1 of shop started", NO_CLIENT]
     await watch.says(NO_CLIENT)
     await up.says(f"shop: {NO_CLIENT}")
+    assert "waiting for a device" in await shell.run("run", "show", "shop")
     await (await shell.start("client", "--native", "1")).says("connected to")
     assert await watch.ended(within_s=60) == 0
     assert "run completed" in watch.said

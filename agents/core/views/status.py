@@ -24,7 +24,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
 RunStatus = Literal["waiting", "labelling", "running", "completed", "failed", "cancelled"]
-BEFORE_TRAINING = (ImagesLabelled, RoundPlanned)
+BEFORE_TRAINING = (ImagesLabelled,)
 """Event types that matter only to the status of an open run. A list of finished runs need not read them."""
 
 

@@ -193,6 +193,13 @@ def test_a_round_that_fails_at_its_deadline_suggests_other_settings(extensions: 
     assert advice.startswith(f"no client finished 2 tasks within {periods} (use a longer --deadline, ")
 
 
+def test_a_round_on_which_nobody_has_worked_asks_for_a_device() -> None:
+    failed = Round(users=3, quorum=2, deadline_s=5, extensions=0).decide(5)
+    assert isinstance(failed, RoundFailed)
+    assert "connect a device" in failed.reason
+    assert "--deadline" not in failed.reason
+
+
 def test_the_deadline_is_not_given_as_a_reason_if_all_other_updates_were_rejected() -> None:
     round_ = Round(users=2, quorum=2, deadline_s=5, extensions=0)
     round_.fold(submitted("u0"))
