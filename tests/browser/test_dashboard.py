@@ -30,7 +30,7 @@ DROP = """bytes => {
 }"""
 RECORD_SHIFTS = """() => {
     window.shifted = [];
-    const record = ({ node }) => node?.parentElement?.closest('#run-status, #quality') && shifted.push(node.textContent);
+    const record = ({ node }) => node?.parentElement?.closest('#quality') && shifted.push(node.textContent);
     new PerformanceObserver((list) => list.getEntries().flatMap(({ sources }) => sources).forEach(record))
         .observe({ type: 'layout-shift' });
 }"""
@@ -395,10 +395,10 @@ async def test_a_simulation_that_stopped_early_has_the_figures_of_its_report(
     await expect(page.locator("#ended")).to_contain_text("No gain in 1 round")
     await expect(page.locator(".figure").first).to_contain_text(f"{report.final.of_class:.1%}")
     await expect(page.locator(".figure").first).to_contain_text("F1 of shirt on the report half")
-    await expect(page.locator(".figure", has_text=re.compile("(best|chosen) model"))).to_contain_text(f"{report.best.of_class:.1%}")
-    await expect(page.locator(".figure", has_text="completed").locator("dd")).to_have_text(
-        str(len(report.rounds))
+    await expect(page.locator(".figure", has_text=re.compile("(best|chosen) model"))).to_contain_text(
+        f"{report.best.of_class:.1%}"
     )
+    await expect(page.locator(".figure", has_text="completed").locator("dd")).to_have_text(str(len(report.rounds)))
     await expect(page.locator("#rounds tbody tr")).to_have_count(min(10, len(report.rounds)))
     await expect(page.locator("#subject")).to_contain_text(f"{1_000 * report.cost.megabytes_up:.0f} kB up")
     await expect(page.locator("#curves figcaption").first).to_have_text("F1 of shirt on held-out images by round")

@@ -66,7 +66,7 @@ async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser
     await page.goto(report.as_uri())
     await page.evaluate(AXE.read_text())
     await expect(bern.locator("dt")).to_contain_text(["together, round 3", "best alone"])
-    await expect(page.locator(".alternatives")).to_contain_text("Each site alone")
+    await expect(page.locator(".alternatives")).to_contain_text("A site alone")
     for view in ("", "/rounds/2", "/rounds/2/users/porto"):
         await go(page, f"runs/study{view}")
         await expect(porto.locator(".chip")).to_have_text(["excused"])

@@ -41,7 +41,7 @@ from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.token_options import for_researchers
-from fedbus.bus.client import Bus, CaughtUp
+from fedbus.bus.client import Bus
 from fedbus.bus.errors import NoStreamsError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.envelope import Stored

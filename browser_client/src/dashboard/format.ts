@@ -220,8 +220,8 @@ export function currentTask(view: RunView, { client, progress }: RunClient): str
 }
 
 export function stateOf(task: TaskView, round?: RoundView, phase?: string): UserState {
-const { state, code } = task;
-if (round && isReplaced(round, task)) return 'replaced';
+  const { state, code } = task;
+  if (round && isReplaced(round, task)) return 'replaced';
   if (round?.has.visitors && (state === 'assigned' || (state === 'working' && round.ended))) return 'free';
   if (round?.isDropped && (state === 'submitted' || state === 'accepted')) return 'dropped';
   if (code === EXCUSED) return 'excused';
@@ -232,7 +232,7 @@ if (round && isReplaced(round, task)) return 'replaced';
 const CLOSE_REASONS: ReadonlyMap<string, string> = new Map([
   ['all', 'all updates arrived'],
   ['quorum', 'enough updates arrived'],
-['operator', 'an administrator closed it'],
+  ['operator', 'an administrator closed it'],
   ['deadline', 'the deadline passed'],
   ['period', 'the period ended'],
 ]);

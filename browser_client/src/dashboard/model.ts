@@ -275,9 +275,9 @@ export class Model {
         this.runList = await api.runs();
         this.#isListOld = false;
       }
-      const showsClients = view === 'run' || (view === 'runs' && this.runList?.length === 0);
+      const showsClients = view === 'run' || view === 'runs';
       if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
-      const showsSites = view === 'runs' || (shown?.playback.view.real_users.size ?? 0) > 0;
+      const showsSites = view === 'runs' || view === 'new' || (shown?.playback.view.real_users.size ?? 0) > 0;
       // The states are an addition, and a proxy may not pass their path.
       if (showsSites && this.me.run === null) this.sites = await api.sites().catch(() => []);
     } catch (error) {

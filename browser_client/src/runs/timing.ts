@@ -132,7 +132,8 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
     sentences.push(`Its deadline was extended ${times}, because too few updates had arrived.`);
   }
   const last = lastCountedTask(round);
-  if (last !== null && !round.has.labels) return [...sentences, `The last update came from ${round.has.visitors ? last.client : last.user}.`];
+  if (last !== null && !round.has.labels)
+    return [...sentences, `The last update came from ${round.has.visitors ? last.client : last.user}.`];
   if (last !== null) sentences.push(...aboutLastUpdate(last, !round.has.user_figures));
   const clients = clientCount(round);
   const usualClients = median(others.map(clientCount).filter((count) => count > 0));

@@ -14,7 +14,10 @@ export class VisitorsView {
   readonly #cap: number;
   #removable: ReturnType<ModelChoice['removable']> | null = null;
 
-  constructor(started: DataOf<'fedbus.run.started'>, private readonly has: RunContents) {
+  constructor(
+    started: DataOf<'fedbus.run.started'>,
+    private readonly has: RunContents,
+  ) {
     this.choice = new ModelChoice(started);
     this.#cap = started.config.images_per_user;
   }

@@ -172,7 +172,9 @@ def cost_in_words(report: RunReport) -> str:
     cost, rounds = report.cost, sum(row.megabytes_up is not None for row in report.rounds)
     up, down = (f"{size:.3g}" if size < 100 else f"{size:,.0f}" for size in (cost.megabytes_up, cost.megabytes_down))
     time = f"{duration(cost.seconds)}{' of virtual time' * cost.is_virtual} in {number_of(rounds, 'rounds')}"
-    further = "; each visitor also downloads the whole model once, whose size is in report.html" if report.visitors else ""
+    further = (
+        "; each visitor also downloads the whole model once, whose size is in report.html" if report.visitors else ""
+    )
     return f"cost: {up} MB up, {down} MB down, {time}{further}" if rounds else ""
 
 

@@ -20,7 +20,8 @@ interface ReportProps {
   readonly run: OpenRun;
   /** The only site that gets a row and a column. Without it, all do. */
   readonly site?: string;
-  readonly warnings: ComponentChildren;
+  /** Warnings that the page does not show elsewhere. */
+  readonly warnings?: ComponentChildren;
 }
 
 /** Show the report once the fit has converged, and until then only the warnings. */

@@ -41,7 +41,11 @@ export function EventsPage(props: { run: OpenRun; filter: string; sequence: numb
   };
   return (
     <>
-      <Heading title="Events"><span class="actions run-menu"><ReplayButton playback={playback} /></span></Heading>
+      <Heading title="Events">
+        <span class="actions run-menu">
+          <ReplayButton playback={playback} />
+        </span>
+      </Heading>
       {sequence !== null && opened === null && (
         <Banner role="alert">
           This run has no event number {sequence}. The number may belong to another run. Choose an event from the list.

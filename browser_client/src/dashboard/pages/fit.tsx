@@ -22,13 +22,12 @@ export function FitPage({ run }: { run: OpenRun }): JSX.Element {
   const isCompleted = view.status === 'completed';
   return (
     <div class="fit-page">
-<RunStatus run={run} />
-{isCompleted && <Quality run={run} details={details} />}
-      <FitReport run={run} warnings={<Doubts run={run} details={details} />} />
+      <RunStatus run={run} />
+      <Doubts run={run} details={details} />
+      {isCompleted && <Quality run={run} details={details} />}
+      <FitReport run={run} />
       {hasResult && <Downloads run={run} />}
-      {!hasResult && view.finished_at === null && (
-<CurrentRound run={run} round={currentRound(view)} />
-      )}
+      {!hasResult && view.finished_at === null && <CurrentRound run={run} round={currentRound(view)} />}
       {view.real_users.size > 0 && !isCompleted && <Sites run={run} />}
       <Privacy view={view} />
       <Rounds run={run} />

@@ -89,16 +89,23 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
       <Heading title={`Round ${number}`}>
         <Chip kind={isUnfinished ? 'unfinished' : phase}>{isUnfinished ? 'unfinished' : phaseText}</Chip>
         {view.has.visitors && <RoundMarks view={view} round={round} />}
-{view.has.visitors && commands.isAllowed && <RoundUndo view={view} round={round} commands={commands} />}
+        {view.has.visitors && commands.isAllowed && <RoundUndo view={view} round={round} commands={commands} />}
         <span class="actions run-menu">
-          {number > 1 && <Link to={{ view: 'round', run: name, round: number - 1 }}><span aria-hidden="true">‹ </span>Round {number - 1}</Link>}
+          {number > 1 && (
+            <Link to={{ view: 'round', run: name, round: number - 1 }}>
+              <span aria-hidden="true">‹ </span>Round {number - 1}
+            </Link>
+          )}
           {number < view.rounds_planned && (view.finished_at === null || isNextPlanned) && (
-            <Link to={{ view: 'round', run: name, round: number + 1 }}>Round {number + 1}<span aria-hidden="true"> ›</span></Link>
+            <Link to={{ view: 'round', run: name, round: number + 1 }}>
+              Round {number + 1}
+              <span aria-hidden="true"> ›</span>
+            </Link>
           )}
         </span>
       </Heading>
       <Answer commands={commands} />
-<dl class="figures first-leads">
+      <dl class="figures first-leads">
         {(lacksScores ? [] : [...(further === null ? [] : [further]), main, ...others.filter(isNamed)]).map(
           (criterion) => (
             <Change
@@ -126,7 +133,8 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         {view.has.quantity && !lacksScores && (
           <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
         )}
-        <VisitorScore view={view} round={number} /><VisitorCounts view={view} round={number} />
+        <VisitorScore view={view} round={number} />
+        <VisitorCounts view={view} round={number} />
         {view.has.user_figures && !view.visitors && (
           <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />
         )}

@@ -20,7 +20,17 @@ import { crc32 } from '../../training/kinds/image_classification';
 import { sliceImages } from '../../training/safetensors';
 import { selectExamples } from '../../training/selection';
 import { runStartOf, useLoaded, useManifest, useModel, useRunName, useSections } from '../context';
-import { ageOf, byteSize, counted, STATE_MEANINGS, stateOf, toDecimals, toSignificant, userName, workerOf } from '../format';
+import {
+  ageOf,
+  byteSize,
+  counted,
+  STATE_MEANINGS,
+  stateOf,
+  toDecimals,
+  toSignificant,
+  userName,
+  workerOf,
+} from '../format';
 import { type OpenRun, titleOf } from '../model';
 import { LineChart } from '../parts/charts';
 import { Banner, Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
@@ -116,7 +126,9 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
       )}
       {sections > 2 && (
         <details class="card" id="user-events">
-<summary><h2>Events</h2></summary>
+          <summary>
+            <h2>Events</h2>
+          </summary>
           <EventList entries={eventsOf(run, assignedIn, user)} />
         </details>
       )}
@@ -291,7 +303,7 @@ const NoExamples = (props: { isForbidden: boolean; isFromFile: boolean; problem:
       {props.isFromFile && (
         <>
           This recording does not contain the users' examples. To include them, record the run with{' '}
-          <code>fedbus record {titleOf(name)} --include all -o FILE.jsonl.gz</code>.
+          <code>fedbus record {titleOf(useRunName())} --include all -o FILE.jsonl.gz</code>.
         </>
       )}
       {!props.isForbidden &&

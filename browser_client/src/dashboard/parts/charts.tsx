@@ -174,7 +174,7 @@ function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
         label: xLabel,
         value: (_, x) => (x === null || x === undefined ? '–' : xLabel === 'time' ? formatSeconds(x) : String(x)),
       },
-      ...curves.map(({ name, colour: named, dashed }, at) => ({
+      ...curves.map(({ name, colour: named, dashed }) => ({
         label: name,
         stroke: colour(named),
         width: dashed === true ? 1.25 : 2,
@@ -221,7 +221,9 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
   const [axis, setAxis] = useState<XAxis>('round');
   const [criterion, choice] = useCriterion([view], [...new Set([...criteriaOf([view]), ...reportedCriteria(view)])]);
   const metric = metricBy(criterion, view.kind);
-  const end = axis === 'round' ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
+  // Nobody knows how many rounds visitors will fill.
+  const end =
+    axis === 'round' && !view.has.visitors ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
   const things = thingsOf(view.kind);
   const points = modelCurve(view, axis, criterion);
   const own = criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [];

@@ -39,7 +39,7 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   const shown = chosen ?? (needsMeasures || rounds.length < 2 ? 'measures' : 'change');
   const number = rounds.find((each) => each === round) ?? keptRounds(view).at(-1)?.round ?? 0;
   const best = view.has.visitors ? null : bestRound(view);
-const mark = best !== null && isOutdone(view, best) ? ', chosen' : ', best';
+  const mark = best !== null && isOutdone(view, best) ? ', chosen' : ', best';
   return (
     <Card
       title={shown === 'change' ? 'Accuracy by class' : 'Measures by class'}
@@ -146,7 +146,9 @@ interface AccuracyRowProps {
 
 /** A row of a table with an accuracy before and after a run: a ring and a dot, and a line that connects them. */
 export function AccuracyRow({ before, after, title, examples = null, children }: AccuracyRowProps): JSX.Element {
-  const change = Math.round(examples === null ? 100 * shownChange({ text: percent }, before, after) : examples * (after - before));
+  const change = Math.round(
+    examples === null ? 100 * shownChange({ text: percent }, before, after) : examples * (after - before),
+  );
   const tone = after === before ? undefined : after > before ? 'gain' : 'loss';
   const [left, right] = [100 * Math.min(before, after), 100 * Math.max(before, after)];
   return (
@@ -164,9 +166,7 @@ export function AccuracyRow({ before, after, title, examples = null, children }:
           <span>{changeText(before, after, examples)}</span>
         </div>
       </td>
-      <td data-tone={tone}>
-        {formatPoints(change)}
-      </td>
+      <td data-tone={tone}>{formatPoints(change)}</td>
     </tr>
   );
 }

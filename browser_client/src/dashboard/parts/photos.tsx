@@ -79,7 +79,8 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
       <p class="lead">
         The base model and the model of round {round} on {counted(total)} of the users' training photos, of which both
         get {counted(right)} right. Each photo's label is bold.
-{round === roundsDone(run.playback.view) - 1 && ` Round ${round + 1} is not shown, because users try a model only in the round after it.`}
+        {round === roundsDone(run.playback.view) - 1 &&
+          ` Round ${round + 1} is not shown, because users try a model only in the round after it.`}
       </p>
       <div class="outcomes">
         {groups.map(({ outcome, count, photos: some }) => (

@@ -83,7 +83,7 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
   };
   return (
     <section class="scrubber" aria-label="Replay" data-live={isLive}>
-<b class="wide">Replay</b>
+      <b class="wide">Replay</b>
       <button type="button" class="icon" aria-label={playing ? 'Pause' : 'Play'} onClick={play}>
         {playing ? '❚❚' : '▶'}
       </button>
@@ -133,7 +133,9 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
           ))}
         </select>
       </label>
-<button type="button" class="icon" aria-label="Back to the present" title="Back to the present" onClick={close}>✕</button>
+      <button type="button" class="icon" aria-label="Back to the present" title="Back to the present" onClick={close}>
+        ✕
+      </button>
     </section>
   );
 }

@@ -3,7 +3,16 @@ import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { RoundView } from '../../runs/round_view';
 import { runStartOf, useModel, useRunName } from '../context';
-import { type Cell, counted, percent, STATE_MEANINGS, USER_STATES, userCells, userName, type UserState } from '../format';
+import {
+  type Cell,
+  counted,
+  percent,
+  STATE_MEANINGS,
+  USER_STATES,
+  userCells,
+  userName,
+  type UserState,
+} from '../format';
 import type { OpenRun } from '../model';
 import { markedIn } from './elements';
 

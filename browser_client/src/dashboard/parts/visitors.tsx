@@ -18,7 +18,9 @@ export function VisitorScore({ view, round }: { view: RunView; round?: number })
   const pools = view.visitors?.pools ?? [];
   const pool = round === undefined ? pools.at(-1) : pools.find(({ first, last }) => first <= round && round <= last);
   if (pool === undefined) return null;
-  return <Figure value={percent(pool.right / pool.count)} label={`right on ${poolText(view, pool)}, as visitors report`} />;
+  return (
+    <Figure value={percent(pool.right / pool.count)} label={`right on ${poolText(view, pool)}, as visitors report`} />
+  );
 }
 
 export function VisitorCurve({ view }: { view: RunView }): JSX.Element {

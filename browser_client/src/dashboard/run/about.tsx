@@ -34,18 +34,25 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
     Labels: noise > 0 ? `${percent(noise)} wrong on purpose` : settings.get('labelling.model'),
     Strategy: STRATEGY_TEXTS.get(strategy) ?? strategy,
     Download: has.visitors && manifest && downloadText(view, manifest),
-    Updates: hasRounds && `${byteSize(cost.total.bytes_up)} up and ${byteSize(cost.total.bytes_down)} down, in ${quantity(cost.rounds.size, 'rounds')}`,
+    Updates:
+      hasRounds &&
+      `${byteSize(cost.total.bytes_up)} up and ${byteSize(cost.total.bytes_down)} down, in ${quantity(cost.rounds.size, 'rounds')}`,
     Time: hasRounds && !has.visitors && timeText(view),
   };
   return (
     <Card title="About this run" id="subject">
       <dl class="run-facts">
-        {Object.entries(facts).map(([name, text]) => text && (
-          <Fragment key={name}>
-            <dt>{name}</dt>
-            <dd><ExternalText>{text}</ExternalText></dd>
-          </Fragment>
-        ))}
+        {Object.entries(facts).map(
+          ([name, text]) =>
+            text && (
+              <Fragment key={name}>
+                <dt>{name}</dt>
+                <dd>
+                  <ExternalText>{text}</ExternalText>
+                </dd>
+              </Fragment>
+            ),
+        )}
       </dl>
     </Card>
   );
@@ -68,7 +75,9 @@ function downloadText({ visitors }: RunView, manifest: Manifest): string {
   const bytes = visitorBytes(manifest);
   const each = `About ${byteSize(bytes)} for each visitor who tries the model`;
   const count = visitors!.totals.size;
-  return count > 1 ? `${each}, so ${byteSize(count * bytes)} for the ${quantity(count, 'visitors')} who answered` : each;
+  return count > 1
+    ? `${each}, so ${byteSize(count * bytes)} for the ${quantity(count, 'visitors')} who answered`
+    : each;
 }
 
 function timeText({ cost, simulated, has }: RunView): string {

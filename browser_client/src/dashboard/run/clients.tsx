@@ -25,28 +25,26 @@ export function Clients({ view }: { view: RunView }): JSX.Element | null {
   };
   return (
     <Card title="Devices" id="clients" aside={<span class="soft">{rows.length}</span>}>
-        <Table label="Devices" isTall head={['Device', 'Updates', view.has.user_figures && speed, 'Current tasks']}>
-          {shown.map(({ name, seen, line }) => (
-            <tr key={name}>
-              <th scope="row">
-                <ExternalText>{name}</ExternalText>
-                <small>
-                  <ExternalText>{seen?.engine || line?.engine || 'connected'}</ExternalText>
-                </small>
-              </th>
-              <td>{seen?.updates ?? 0}</td>
-              {view.has.user_figures && (
-                <td>
-                  {seen !== undefined && seen.train_s > 0 ? toDecimals(seen.trained_images / seen.train_s, 0) : NONE}
-                </td>
-              )}
+      <Table label="Devices" isTall head={['Device', 'Updates', view.has.user_figures && speed, 'Current tasks']}>
+        {shown.map(({ name, seen, line }) => (
+          <tr key={name}>
+            <th scope="row">
+              <ExternalText>{name}</ExternalText>
+              <small>
+                <ExternalText>{seen?.engine || line?.engine || 'connected'}</ExternalText>
+              </small>
+            </th>
+            <td>{seen?.updates ?? 0}</td>
+            {view.has.user_figures && (
               <td>
-                {(seen && currentTask(view, seen)) || (line === undefined ? NONE : quantity(line.leases, 'tasks'))}
+                {seen !== undefined && seen.train_s > 0 ? toDecimals(seen.trained_images / seen.train_s, 0) : NONE}
               </td>
-            </tr>
-          ))}
-        </Table>
-{more}
+            )}
+            <td>{(seen && currentTask(view, seen)) || (line === undefined ? NONE : quantity(line.leases, 'tasks'))}</td>
+          </tr>
+        ))}
+      </Table>
+      {more}
     </Card>
   );
 }

@@ -96,4 +96,3 @@ export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }
     </>
   );
 }
-

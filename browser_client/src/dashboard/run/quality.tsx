@@ -66,8 +66,9 @@ function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.El
 
 function titleOf(view: RunView): string {
   if (view.has.fit) return 'The fitted model';
-  if (view.has.visitors) return 'The model on your pages';
-  const { round } = keptRounds(view).at(-1)!;
+  const round = keptRounds(view).at(-1)?.round;
+  if (round === undefined) return 'The model, as visitors found it';
+  if (round === view.visitors?.shared_round) return 'The model on your pages';
   return round === 0 ? 'The model before training' : `The model after round ${round}`;
 }
 
@@ -76,10 +77,15 @@ function Margin({ reading: { metric, value, alternatives } }: { reading: Reading
   const [strongest] = alternatives;
   if (strongest === undefined) return null;
   const change = shownChange(metric, strongest.value, value);
-  const size = metric.text(Math.abs(change)).replace('%', ' points').replace(/^1 points/, '1 point');
+  const size = metric
+    .text(Math.abs(change))
+    .replace('%', ' points')
+    .replace(/^1 points/, '1 point');
   return (
     <p class="margin">
-      <b data-tone={toneOf(metric, change)}>{change === 0 ? 'The same as' : `${size} ${change > 0 ? 'above' : 'below'}`}</b>{' '}
+      <b data-tone={toneOf(metric, change)}>
+        {change === 0 ? 'The same as' : `${size} ${change > 0 ? 'above' : 'below'}`}
+      </b>{' '}
       <ExternalText>{strongest.name}</ExternalText>
     </p>
   );
@@ -99,9 +105,13 @@ function Counts({ view }: { view: RunView }): JSX.Element {
       )}
       {pooled && <Figure value={`${pooled.length} of ${view.users}`} label="sites in the score" />}
       <VisitorCounts view={view} />
-      {spent !== null && <Figure value={`ε = ${spent}`} label={`privacy spent${view.simulated ? ' (simulated)' : ''}`} />}
+      {spent !== null && (
+        <Figure value={`ε = ${spent}`} label={`privacy spent${view.simulated ? ' (simulated)' : ''}`} />
+      )}
       <Figure value={roundsText(view)} label={roundsText(view) === '1' ? 'round completed' : 'rounds completed'} />
-      {view.has.labels && view.has.user_figures && trained > 0 && <Figure value={trained} label="training examples processed" />}
+      {view.has.labels && view.has.user_figures && trained > 0 && (
+        <Figure value={trained} label="training examples processed" />
+      )}
       {usual !== null && <Figure value={formatSeconds(usual)} label="for a typical round" />}
     </>
   );

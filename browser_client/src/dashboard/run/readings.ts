@@ -2,8 +2,24 @@
  * Choose the figures that say how good a run's model is, each with the simple alternatives that the run has measured.
  * The first one leads the page. Where the accuracy says little, as with a rare class, another one comes first.
  */
-import { areComparable, bestRound, isIndependent, isOutdone, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
-import { guessOf, leadingClasses, meansOf, type MeasuredClass, measuredClasses, rareClasses, sum } from '../../runs/class_measures';
+import {
+  areComparable,
+  bestRound,
+  isIndependent,
+  isOutdone,
+  keptRounds,
+  resultOf,
+  type ScoredRound,
+} from '../../runs/best';
+import {
+  guessOf,
+  leadingClasses,
+  meansOf,
+  type MeasuredClass,
+  measuredClasses,
+  rareClasses,
+  sum,
+} from '../../runs/class_measures';
 import { type ClassMeasure, isNamed, valueIn } from '../../runs/criterion';
 import { changes, type ClassResults, displayName } from '../../runs/details';
 import { userCurves } from '../../runs/real_users';
@@ -102,7 +118,7 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
 
   const sites = meanOfSites(evidence, criterion);
   if (sites === null) return [reading(evidence, pooled, simple)];
-  const alone = { name: 'each site alone', value: sites.alone };
+  const alone = { name: 'a site alone', value: sites.alone };
   if (metric.text(sites.together) === metric.text(value)) return [reading(evidence, pooled, [alone, ...simple])];
   // A pooled AUC or R² is not the mean of those of the sites, so only two means can be compared.
   const label = `${pooled.label}, averaged over ${quantity(sites.count, 'sites')}`;
@@ -113,7 +129,10 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
 }
 
 /** Average the sites that have a score both together and alone, weighted by their held-out examples. */
-function meanOfSites({ view, shown }: Evidence, criterion: string): Record<'together' | 'alone' | 'count', number> | null {
+function meanOfSites(
+  { view, shown }: Evidence,
+  criterion: string,
+): Record<'together' | 'alone' | 'count', number> | null {
   // The scores of a site include the examples that decide on stopping.
   if (isIndependent(view, shown)) return null;
   const sites = [...view.real_users.values()].flatMap((site) => {
@@ -125,7 +144,8 @@ function meanOfSites({ view, shown }: Evidence, criterion: string): Record<'toge
   });
   if (sites.length === 0) return null;
   const examples = sum(sites.map((site) => site.examples));
-  const mean = (which: 'together' | 'alone'): number => sum(sites.map((site) => site[which] * site.examples)) / examples;
+  const mean = (which: 'together' | 'alone'): number =>
+    sum(sites.map((site) => site[which] * site.examples)) / examples;
   return { together: mean('together'), alone: mean('alone'), count: sites.length };
 }
 

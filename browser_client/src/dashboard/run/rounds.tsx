@@ -21,8 +21,8 @@ import { Answer, RoundMarks, RoundUndo } from './undo';
 const ROUNDS_PER_PAGE = 10;
 
 export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
-const { view } = run.playback;
-const commands = useCommands(run);
+  const { view } = run.playback;
+  const commands = useCommands(run);
   const name = useRunName();
   // The next round can have been requested when a run completes early.
   const rounds = [...view.rounds.values()]
@@ -77,14 +77,14 @@ const commands = useCommands(run);
     },
     ...(visitors?.counts(0) ?? []).map(([label]) => capital(label)),
     'Updates',
-hasRejections && 'Rejected',
+    hasRejections && 'Rejected',
     hasExamples && {
       text: 'Trained on',
       title: has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites',
     },
     hasEpsilon && 'ε so far',
     'Duration',
-mayUndo && { text: null },
+    mayUndo && { text: null },
   ];
   const row = (round: RoundView): JSX.Element => {
     const seconds = roundSeconds(round);
@@ -95,7 +95,7 @@ mayUndo && { text: null },
         <th scope="row">
           <Link to={{ view: 'round', run: name, round: round.round }}>Round {round.round}</Link>{' '}
           {round.isDropped && <Chip kind="unfinished">dropped</Chip>}
-{visitors && <RoundMarks view={view} round={round} />}
+          {visitors && <RoundMarks view={view} round={round} />}
           {round.round === best?.round && <Chip kind="best">{isChosen ? 'chosen' : 'best'}</Chip>}
         </th>
         {further !== null && <td>{metricBy(further, view.kind).text(valueIn(round.score, further, view.best_by))}</td>}
@@ -113,25 +113,31 @@ mayUndo && { text: null },
         {visitors?.counts(round.round).map(([label, count]) => (
           <td key={label}>{counted(count)}</td>
         ))}
-        <td>
-          {round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`}
-        </td>
+        <td>{round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`}</td>
         {hasRejections && <td data-tone={rejected > 0 ? 'loss' : undefined}>{rejected}</td>}
         {hasExamples && <td>{counted(round.trained_images)}</td>}
         {hasEpsilon && <td>{round.privacy ? epsilonText(round.privacy.epsilon) : NONE}</td>}
         <td>{seconds === null ? whyNoDuration(view, round) : formatSeconds(seconds)}</td>
-        {mayUndo && <td class="undo"><RoundUndo view={view} round={round} commands={commands} /></td>}
+        {mayUndo && (
+          <td class="undo">
+            <RoundUndo view={view} round={round} commands={commands} />
+          </td>
+        )}
       </tr>
     );
   };
   return (
     <Card title="Rounds" id="rounds" aside={pager}>
-<Answer commands={commands} />
-<Table label="Rounds" class="rounds" head={head}>
+      <Answer commands={commands} />
+      <Table label="Rounds" class="rounds" head={head}>
         {shown.map(row)}
       </Table>
-{isChosen && <ChoiceNote view={view} chosen={best} />}
-{own.size > 0 && <p class="lead">Users measure a model on their own {things} in the next round, so the newest model has no such figure.</p>}
+      {isChosen && <ChoiceNote view={view} chosen={best} />}
+      {own.size > 0 && (
+        <p class="lead">
+          Users measure a model on their own {things} in the next round, so the newest model has no such figure.
+        </p>
+      )}
     </Card>
   );
 }
@@ -140,7 +146,9 @@ mayUndo && { text: null },
 function ChoiceNote({ view, chosen }: { view: RunView; chosen: ScoredRound }): JSX.Element {
   const metric = metricBy(view.best_by, view.kind);
   const { selection, report } = chosen.halves!;
-  const [chosenAt, checkedAt] = [selection, report].map((half) => metric.text(valueIn(half, view.best_by, view.best_by)));
+  const [chosenAt, checkedAt] = [selection, report].map((half) =>
+    metric.text(valueIn(half, view.best_by, view.best_by)),
+  );
   return (
     <p class="lead" id="choice">
       {capital(roundName(chosen.round))} is chosen because no model beats its {metric.name} on one half of the held-out{' '}
@@ -156,4 +164,3 @@ function whyNoDuration({ finished_at }: RunView, { failed, planned_at }: RoundVi
   if (finished_at !== null) return 'unfinished';
   return planned_at === null ? 'requested' : 'in progress';
 }
-

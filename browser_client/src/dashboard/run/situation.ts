@@ -13,7 +13,8 @@ export interface Situation {
   /** Whole sentences. They can contain text from events. */
   readonly text: string;
   /** The next step of the owner, if there is one. */
-  readonly step?: 'add-device' | 'start' | 'embed' | 'see-rounds' | 'see-sites' | 'see-helpers' | 'download' | 'try-again';
+  readonly step?:
+    'add-device' | 'start' | 'embed' | 'see-rounds' | 'see-sites' | 'see-helpers' | 'download' | 'try-again';
 }
 
 /** What the gateway knows beyond the run's events. */
@@ -28,6 +29,8 @@ export interface Presence {
 
 /** Milliseconds without an event after which earlier work no longer shows that another gateway has devices. */
 const QUIET_MS = 30_000;
+/** Milliseconds without an event after which the page no longer claims that all is well. An agent may be down. */
+const SILENT_MS = 120_000;
 
 export function situationOf(view: RunView, presence: Presence): Situation {
   if (view.finished_at !== null) return ending(view);
@@ -88,11 +91,18 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
   });
 }
 
-/** Say what comes next in a run that needs nobody's help. */
+/** Say what comes next in a run without a known obstacle. */
 function outlook(view: RunView, { now, sites }: Presence): string {
+  const ago = (time: string): string => `${duration(Math.max(0, now - Date.parse(time)) / 1_000)} ago`;
+  if (view.has.visitors && currentRound(view)?.ended_at === null) {
+    const answered = [...view.rounds.values()].flatMap(({ counted_at }) => counted_at ?? []).at(-1);
+    return `There is nothing to do.${answered ? ` The last answer came ${ago(answered)}.` : ''}`;
+  }
+  if (now - Date.parse(view.last_at!) > SILENT_MS) {
+    return `The last event was ${ago(view.last_at!)}. To see what the run waits for: fedbus watch ${view.run}`;
+  }
   if (view.has.fit) return 'The report appears here when the model has converged, usually within ten rounds.';
-  const age = duration((now - Date.parse(view.started_at!)) / 1_000);
-  const started = `There is nothing to do. The run began ${age} ago`;
+  const started = `There is nothing to do. The run began ${ago(view.started_at!)}`;
   // Nobody knows when visitors come, or whether a site of unknown connection is there.
   const isPredictable = !view.has.visitors && [...view.real_users.keys()].every((site) => sites.has(site));
   const left = isPredictable ? timeLeft(view, now).run : null;
@@ -112,7 +122,8 @@ function ending(view: RunView): Situation {
     return { tone: 'stopped', title: `The run was cancelled ${after}`, text: view.reason, step };
   }
   const took = duration(secondsBetween(view.started_at, view.finished_at)!);
-  const sentences = view.reason === '' ? [] : [asSentence(view.reason)];
+  // The reason of a fit only repeats the title.
+  const sentences = view.reason === '' || view.has.fit ? [] : [asSentence(view.reason)];
   sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);
   if (view.has_stop_rule && view.base_halves !== null) {
     sentences.push('The result is measured on the report half: the held-out examples that took no part in stopping.');

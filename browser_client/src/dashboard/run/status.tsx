@@ -38,13 +38,17 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
                 In a terminal: <code>fedbus client --native 1</code>
               </>
             )}
-            {failed && <Link to={{ view: 'round', run: name, round: failed.round }}>Details of round {failed.round}</Link>}
+            {failed && (
+              <Link to={{ view: 'round', run: name, round: failed.round }}>Details of round {failed.round}</Link>
+            )}
           </p>
         </div>
         {isNow && (
           <div class="tools">
             {offersPhoto && tone !== 'failed' && (
-              <Link class="button quiet" to={{ view: 'own', first: name }}>Try a photo</Link>
+              <Link class="button quiet" to={{ view: 'own', first: name }}>
+                Try a photo
+              </Link>
             )}
             <NextStep run={run} step={step} />
           </div>
@@ -86,13 +90,19 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
   const { view } = run.playback;
   switch (step) {
     case 'add-device':
-      return model.hasRole('train') && <Link class="button" to={{ view: 'train' }}>Train in this tab</Link>;
+      return (
+        model.hasRole('train') && (
+          <Link class="button" to={{ view: 'train' }}>
+            Train in this tab
+          </Link>
+        )
+      );
     case 'start':
       return <StartButton run={run} />;
     case 'embed':
       return <Jump to="embed">Get the code</Jump>;
     case 'see-rounds':
- return <Jump to="rounds">Review the rounds</Jump>;
+      return <Jump to="rounds">Review the rounds</Jump>;
     case 'see-sites':
       return <Jump to="sites">Show the sites</Jump>;
     case 'see-helpers':
@@ -101,7 +111,13 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
       return <ModelDownload run={run} />;
     case 'try-again': {
       const hasForm = model.hasRole('admin') && view.has.labels && !view.has.fit;
-      return hasForm && <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>Start again</Link>;
+      return (
+        hasForm && (
+          <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>
+            Start again
+          </Link>
+        )
+      );
     }
     case undefined:
       return null;
@@ -131,5 +147,9 @@ function Jump({ to, children }: { to: string; children: string }): JSX.Element {
     card.focus({ preventScroll: true });
     card.scrollIntoView();
   };
-  return <button type="button" onClick={jump}>{children}</button>;
+  return (
+    <button type="button" onClick={jump}>
+      {children}
+    </button>
+  );
 }

@@ -43,7 +43,9 @@ export function RoundUndo(props: { view: RunView; round: RoundView; commands: Co
   return (
     <>
       {model !== null && round !== choice.round && (
-        <UseModel round={round} commands={commands}>Use this model</UseModel>
+        <UseModel round={round} commands={commands}>
+          Use this model
+        </UseModel>
       )}
       {removable.has(round) && <TakeOut part={{ rounds: [round] }} commands={commands} />}
     </>

@@ -24,12 +24,20 @@ export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
   return (
     <Card title="Visitors" id="visitor-list" aside={pager}>
       <Answer commands={commands} />
-      {held_out && <dl class="figures small"><VisitorScore view={view} /></dl>}
+      {held_out && (
+        <dl class="figures small">
+          <VisitorScore view={view} />
+        </dl>
+      )}
       <p class="lead">
         Each browser counts as one visitor, and nobody can check what it reports.
         {classes && ' A correction is an example that the model got wrong. Those with the most come first.'}
       </p>
-      <Table label="Visitors" class="rounds" head={['Visitor', 'Examples', classes && 'Corrections', mayTakeOut && { text: null }]}>
+      <Table
+        label="Visitors"
+        class="rounds"
+        head={['Visitor', 'Examples', classes && 'Corrections', mayTakeOut && { text: null }]}
+      >
         {shown.map(({ visitor, examples, corrections, isRemovable, isOut }) => (
           <tr key={visitor}>
             <th scope="row">
@@ -37,7 +45,9 @@ export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
             </th>
             <td>{counted(examples)}</td>
             {classes && <td>{counted(corrections)}</td>}
-            {mayTakeOut && <td class="undo">{isRemovable && <TakeOut part={{ visitors: [visitor] }} commands={commands} />}</td>}
+            {mayTakeOut && (
+              <td class="undo">{isRemovable && <TakeOut part={{ visitors: [visitor] }} commands={commands} />}</td>
+            )}
           </tr>
         ))}
       </Table>

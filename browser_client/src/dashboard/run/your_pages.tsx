@@ -2,7 +2,6 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { HeadCounts } from '../../schemas/generated/events';
-import { EmbedCode } from '../embed/embed_code';
 import { modelName, quantity, roundName } from '../format';
 import type { OpenRun } from '../model';
 import { Card } from '../parts/elements';
@@ -41,13 +40,16 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
       </p>
       {isOpen && !commands.isAllowed && choice.round > 0 && (
         <p class="lead">
-          To go back: <code>fedbus round start {view.run} --from {parent}</code>
+          To go back:{' '}
+          <code>
+            fedbus round start {view.run} --from {parent}
+          </code>
         </p>
       )}
       {isOpen && (
         <details id="embed" open={isNew}>
           <summary>Code for your page</summary>
-          <EmbedCode run={view.run} />
+          <code>fedbus token create --role train --run {view.run}</code>
         </details>
       )}
     </Card>
