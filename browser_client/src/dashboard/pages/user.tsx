@@ -208,6 +208,7 @@ function Examples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmit
   if (loaded === null)
     return (
       <NoExamples
+        run={name}
         isForbidden={run.feed !== null && model.me !== null && !model.hasRole('train')}
         isFromFile={run.feed === null}
         problem={manifestProblem || problem}
@@ -296,14 +297,19 @@ function Copies(props: {
   );
 }
 
-const NoExamples = (props: { isForbidden: boolean; isFromFile: boolean; problem: string }): JSX.Element => (
+const NoExamples = (props: {
+  run: string;
+  isForbidden: boolean;
+  isFromFile: boolean;
+  problem: string;
+}): JSX.Element => (
   <Card title="Examples">
     <p class="lead">
       {props.isForbidden && "This token does not allow viewing users' data."}
       {props.isFromFile && (
         <>
           This recording does not contain the users' examples. To include them, record the run with{' '}
-          <code>fedbus record {titleOf(useRunName())} --include all -o FILE.jsonl.gz</code>.
+          <code>fedbus record {titleOf(props.run)} --include all -o FILE.jsonl.gz</code>.
         </>
       )}
       {!props.isForbidden &&

@@ -3,7 +3,7 @@ import type { ComponentChildren, JSX } from 'preact';
 import { useModel, useRunName } from '../context';
 import { counted } from '../format';
 import { titleOf } from '../model';
-import { hrefOf, type Route } from '../route';
+import { hrefOf, newRun, type Route } from '../route';
 
 export const Chip = ({ kind, children }: { kind: string; children: ComponentChildren }): JSX.Element => (
   <span class="chip" data-kind={kind}>
@@ -118,6 +118,7 @@ function viewsAbove(route: Route, run: string): readonly (readonly [string, Rout
   if (route.view === 'own') return [['Take part', { view: 'train' }]];
   if (['runs', 'sweep', 'train', 'unknown'].includes(route.view)) return [];
   const above: (readonly [string, Route])[] = [['Runs', { view: 'runs' }]];
+  if (route.view === 'new' && (route.way || route.like || route.data)) above.push(['New run', newRun()]);
   if (run !== '' && route.view !== 'run') above.push([titleOf(run), { view: 'run', run }]);
   if (run !== '' && 'user' in route) above.push([`Round ${route.round}`, { view: 'round', run, round: route.round }]);
   if (run !== '' && route.view === 'audit') above.push([route.user, { ...route, view: 'user' }]);

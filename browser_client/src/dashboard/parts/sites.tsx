@@ -9,6 +9,7 @@ import { useModel, useRunName } from '../context';
 import { asSentence, capital, counted, quantity, roundName, stateOf } from '../format';
 import { criteriaOf, metricBy, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
+import { newRun } from '../route';
 import { Change } from './change';
 import { lastRoundOfAxis, LineChart, useCriterion } from './charts';
 import { Card, Chip, ExternalText, Figure, Link } from './elements';
@@ -58,8 +59,7 @@ export function InvitedSites(): JSX.Element | null {
         ))}
       </ul>
       <p class="lead">
-        Start a run at these sites in a terminal, with <code>fedbus run start --sites all</code> and a schema or your
-        own code.
+        <Link to={newRun('sites')}>Start a run at these sites</Link>
       </p>
     </Card>
   );

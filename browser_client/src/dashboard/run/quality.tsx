@@ -30,7 +30,7 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
         {others.map(({ metric, label, value, alternatives: [strongest] }) => (
           <Change key={label} {...{ metric, label, value }} before={strongest?.value} against={strongest?.name} />
         ))}
-        {!view.has.fit && <Counts view={view} />}
+        {!view.has.fit && view.visitors?.totals.size !== 0 && <Counts view={view} />}
       </dl>
     </section>
   );

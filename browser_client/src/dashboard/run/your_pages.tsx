@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { HeadCounts } from '../../schemas/generated/events';
+import { EmbedCode } from '../embed/embed_code';
 import { modelName, quantity, roundName } from '../format';
 import type { OpenRun } from '../model';
 import { Card } from '../parts/elements';
@@ -49,7 +50,7 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
       {isOpen && (
         <details id="embed" open={isNew}>
           <summary>Code for your page</summary>
-          <code>fedbus token create --role train --run {view.run}</code>
+          <EmbedCode run={view.run} />
         </details>
       )}
     </Card>
