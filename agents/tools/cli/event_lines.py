@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 from statistics import fmean
 
+from fedbus.agents.core.rounds.removal_words import parts_in
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import (
@@ -39,6 +40,7 @@ from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import first_of
@@ -94,28 +96,50 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case RoundPlanned() as data if view.visitors and data.round in view.visitors.went_back:
             return f"round {data.round} goes back to {name_of(view.visitors.shared_round)}"
         case ModelPublished() as data if view.visitors:
-            new, wrong = view.visitors.examples[data.round], view.visitors.corrections[data.round]
-            counts = f", who report {number_of(new, 'new examples')}"
-            counts += f" and {number_of(wrong, 'corrections')}" * view.has.classes
-            return f"round {data.round}: new model of {number_of(data.updates, 'visitors')}{counts * bool(new)}"
+            return _visitors_model_line(data, view.visitors, has_classes=view.has.classes)
         case ModelPublished(fit=FitProgress(begins_again=True)) as data:
             return f"round {data.round}: the fit begins again, because a site has left, returned or changed its rows"
         case ModelPublished() as data:
             return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data:
-            return _evaluation_line(data, view)
+            return _evaluation_line(data, view) + _held_back_clause(view, data.round)
         case EvaluationFailed() as data if data.reason.startswith("no scores"):
             return (
                 f"round {data.round}: new model of {number_of(view.rounds[data.round].counted, 'updates')}, no scores"
             )
         case EvaluationFailed() as data:
-            return f"round {data.round}: the model could not be evaluated: {data.reason}"
+            held_back = _held_back_clause(view, data.round)
+            return f"round {data.round}: the model could not be evaluated: {data.reason}{held_back}"
         case RunFinished() as data:
             reason = f": {data.reason}" if data.reason else ""
             by = f" by {data.by}" if data.by else ""
             return f"run {data.status}{by}{reason}{_result_clause(view)}{_best_clause(view)}"
         case _:
             return None
+
+
+def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_classes: bool) -> str:
+    removal = visitors.choice.taken_out.get(data.round)
+    source = f"without {parts_in(removal)}" if removal else f"of {number_of(data.updates, 'visitors')}"
+    line = f"round {data.round}: new model {source}"
+    if new := visitors.examples[data.round]:
+        line += f", who report {number_of(new, 'new examples')}"
+        if has_classes:
+            line += f" and {number_of(visitors.corrections[data.round], 'corrections')}"
+    if data.head:
+        line += f"; it rests on {number_of(data.head.answers, 'answers')}"
+        if data.head.doubted:
+            line += f", without {data.head.doubted:,} that the trusted examples contradict"
+    return line
+
+
+def _held_back_clause(view: RunView, number: int) -> str:
+    """Return a clause if pages do not get the model of this round, or an empty string."""
+    if view.visitors is None or number not in view.visitors.choice.held_back:
+        return ""
+    choice = view.visitors.choice
+    why = "clearly worse, so " if choice.held_back[number] == "worse" else ""
+    return f"; {why}pages keep {name_of(choice.round)}"
 
 
 def _privacy_clause(view: RunView) -> str:
@@ -183,6 +207,8 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
             return f"round {data.round}: helper {data.helper} {answer}"
         case MasksSummed() as data:
             return f"round {data.round}: helper {data.helper} sent its sum of masks"
+        case ModelPublished() as data if data.head and view.visitors:
+            return log_line(stored, view)
         case ModelPublished() as data if not (data.fit and data.fit.begins_again):
             own = f"; {text}" if (text := _own_accuracy_line(view, data.round - 1)) else ""
             return f"round {data.round}: new model of {number_of(data.updates, 'updates')}{own}"
@@ -279,9 +305,11 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     kept = (
         f"; {number_of(negative, 'variances')} of batch norms became negative, and did not change" if negative else ""
     )
+    is_removal = view.visitors is not None and data.round in view.visitors.choice.taken_out
+    updates = "no new updates" if is_removal else f"{round_.counted} of {round_.users} updates"
     return (
         f"round {data.round}: {metric.named(after)} on held-out {things}{gain}{further}, {sides}"
-        f"{round_.counted} of {round_.users} updates{rejected}{spent}{took}{kept}"
+        f"{updates}{rejected}{spent}{took}{kept}"
     )
 
 

@@ -76,6 +76,17 @@ async def test_an_erasure_that_is_interrupted_at_each_step_keeps_only_what_other
         assert await bus.dead_letters() == []
 
 
+async def test_a_kept_event_can_lose_one_of_its_objects(tmp_path: Path) -> None:
+    async with started(tmp_path) as bus:
+        kept, lost = await bus.objects.put_all([b"kept", secret := os.urandom(64)])
+        await bus.publish(update("kept", 1, kept).model_copy(update={"state": lost}))
+        eraser = Eraser(bus.objects, fate_of, "test", lambda _: None, released_by=lambda _: [lost.sha256])
+        await eraser.survey()
+        await eraser.erase()
+        assert await bus.objects.get(kept) == b"kept"
+        assert secret not in on_disk(tmp_path)
+
+
 async def test_an_earlier_store_is_upgraded_and_readers_tell_erased_events_from_lost_ones(tmp_path: Path) -> None:
     async with started(tmp_path) as bus:
         runs = ("kept", "gone", "lost", "gone", "kept")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
@@ -51,6 +52,14 @@ def test_the_deletion_of_a_run_does_not_hide_its_sites_in_later_models() -> None
 
 def test_new_runs_of_a_site_that_is_invited_again_get_no_warning() -> None:
     assert not Lineage([*FIRST, WITHDRAWAL, *run_of("new", 0, 5, "bern")]).runs["new"].withdrawn_in(1)
+
+
+def test_class_sums_in_the_server_state_go_too_but_momentum_stays() -> None:
+    fates, state = Fates([WITHDRAWAL]), reference_to("5" * 64, 4, "")
+    with_momentum = ModelPublished.model_construct(run="first", server_state=state)
+    with_sums = with_momentum.model_copy(update={"head": HeadCounts.model_construct()})
+    assert fates.released_by(with_sums) == [state.sha256]
+    assert fates.released_by(with_momentum) == Fates([]).released_by(with_sums) == []
 
 
 def test_other_updates_and_scores_that_pool_only_the_site_go_too() -> None:

@@ -1,0 +1,282 @@
+"""Hold back worse models, go back, and take answers out, with real agents and visitors who send class sums."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from pathlib import Path
+
+import httpx
+import numpy as np
+import pytest
+import pytest_asyncio
+from PIL import Image
+from typer.testing import CliRunner
+
+from fedbus.agents.core.client_protocol.messages import UploadAccepted
+from fedbus.agents.core.heads import memory
+from fedbus.agents.core.learning.class_sums import ClassSums
+from fedbus.agents.core.learning.features import UserFeatures
+from fedbus.agents.core.learning.task import TaskResult
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
+from fedbus.agents.core.privacy.client_uploads import uploads_for
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RoundClosed, RoundFailed, UpdateSubmitted
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.helper.folder import HelperFolder
+from fedbus.agents.helper.service import Helper
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.agents.runtime.run_control.accountability import audit_entries
+from fedbus.agents.runtime.run_control.from_run import successor_of
+from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, cancel_run
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.run_lookup import find_models
+from fedbus.agents.runtime.run_control.undo import go_back, take_out
+from fedbus.agents.tools.analysis.what_if import OtherAggregation, WhatIf
+from fedbus.agents.tools.cli.event_lines import log_line
+from fedbus.agents.tools.cli.main import app
+from fedbus.artifacts.manifest import artifact_paths, load_manifest
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
+from fedbus.bus.recording.files import load_recording, read_document
+from fedbus.bus.schemas.tokens import new_token
+from tests.broker.commands import run_command
+from tests.broker.gateway import test_visitor_store, test_visitors
+from tests.broker.gateway.test_visitor_store import prune, replayed
+from tests.conftest import wait_for
+from tests.small_data import few_held_out
+
+site = test_visitors.site
+two_kept_rounds = test_visitor_store.two_kept_rounds
+COLOURS = ("blue", "red")
+
+
+@pytest.fixture(scope="module")
+def colours(built_once) -> Path:
+    """A folder with a tiny encoder and a head, and ten photos of each colour."""
+
+    def fill(folder: Path) -> None:
+        from tests.unit.artifacts.conftest import tiny_model
+
+        model = tiny_model(num_hidden_layers=1, id2label=dict(enumerate(COLOURS)), label2id=None)
+        model.save_pretrained(folder / "model")
+        command = ["build", "--model", str(folder / "model"), "--train", "head", "-o", str(folder / "artifacts")]
+        assert CliRunner().invoke(app, ["artifacts", *command]).exit_code == 0
+        noise = np.random.default_rng(0)
+        for colour in COLOURS:
+            (folder / "photos" / colour).mkdir(parents=True)
+            plain = np.array(Image.new("RGB", (32, 32), colour))
+            for at in range(10):
+                pixels = plain // 2 + noise.integers(128, size=plain.shape, dtype=np.uint8)
+                Image.fromarray(pixels).save(folder / "photos" / colour / f"{at}.png")
+
+    return built_once("colours", fill)
+
+
+class Shop:
+    """A run with class sums, whose visitors show the owner's photos."""
+
+    def __init__(self, site: test_visitors.Site, folder: Path) -> None:
+        self.site, self.bus, self._folder = site, site.system.bus, folder
+
+    async def start(self, places: int, photos: str = "held_out", **settings) -> None:
+        artifacts = self._folder / "artifacts"
+        sources = {"artifacts": artifacts, photos: self._folder / "photos"}
+        self.started = await self.site.start(places, strategy="class-sums", sources=sources, **settings)
+        self.photos = getattr(await read_document(self.bus, self.started.dataset, RunDataset), photos)
+        manifest = load_manifest(artifacts)
+        task_type = open_task_type(manifest.kind, manifest.model)
+        engine = open_remembering(
+            manifest, artifact_paths(manifest, artifacts), choice=choose(offered=manifest.offered)
+        )
+        examples, self._labels = task_type.decode(await self.bus.objects.get(self.photos))
+        self._features = UserFeatures(task_type, engine, examples).at(slice(None))
+
+    async def answer(self, name: str, *, lies: bool = False) -> None:
+        """Send a right answer for each colour, or wrong answers for all photos."""
+        shown = slice(None) if lies else [0, -1]
+        labels = 1 - self._labels if lies else self._labels
+        sums = ClassSums.of(self._features[shown], labels[shown], len(COLOURS))
+        counts = {"examples": sums.examples, "trained_images": sums.examples, "mismatched_images": 0}
+        metrics = UpdateMetrics(predictions=(), own_examples=True, **counts)
+        result = TaskResult(np.zeros(0, np.float32), metrics, sums=sums.integers())
+        visitor = self.site.visitor(name)
+        async with visitor.connected():
+            place = await visitor.place()
+            spec = await read_document(self.bus, place.task.spec, TaskSpec)
+            upload = uploads_for(spec, check_task(place.task, spec, ClientPolicy())).encode(place.task, result)
+            assert isinstance(await visitor.upload(place, upload), UploadAccepted)
+
+    async def in_round(self, number: int):
+        """Return what pages get once this round is open."""
+        return await self.site.model_when(lambda model: model.places.round == number)
+
+    async def token(self, role: str) -> str:
+        token, record = new_token(role)
+        await self.bus.tokens.put(record)
+        return token
+
+    async def status(self, token: str, path: str, body: dict | None = None) -> int:
+        async with httpx.AsyncClient(base_url=self.site.url, trust_env=False, verify=False, timeout=60) as http:
+            method = "GET" if body is None else "POST"
+            return (
+                await http.request(method, path, json=body, headers={"Authorization": f"Bearer {token}"})
+            ).status_code
+
+    @contextlib.asynccontextmanager
+    async def at_new_gateway(self):
+        """Send the requests of a block to a gateway that has to read the events first."""
+
+        async def is_ready() -> bool:
+            return await self.status(self.site.token, "/runs/birds/model") == 200
+
+        before = self.site.url
+        async with self.site.system.gateway() as self.site.url:
+            await wait_for(is_ready, within_s=60)
+            yield
+        self.site.url = before
+
+    async def refuses(self, words: str, **parts) -> None:
+        with pytest.raises(RoundRefusedError, match=words):
+            await take_out(self.bus, self.site.run, **parts)
+
+
+def log_of(events) -> str:
+    view, lines = RunView("birds"), []
+    for stored in events:
+        view.fold(stored)
+        lines.append(log_line(stored, view) or "")
+    return "\n".join(lines)
+
+
+@pytest_asyncio.fixture
+async def shop(site, colours) -> Shop:
+    return Shop(site, colours)
+
+
+async def test_a_worse_average_reaches_neither_pages_nor_exports_also_after_the_end(site):
+    started = await site.start(1, rounds=1, max_update_norm=1e4, sources={"held_out": few_held_out()})
+    with pytest.raises(RoundRefusedError, match="only class-sums"):
+        await take_out(site.system.bus, site.run, rounds=[1])
+    await site.visitor("eve").visit(delta=test_visitors.along(started.base_model.size // 4 - 1, 100, started))
+
+    model = await site.model_when(lambda model: not model.is_open)
+    assert (model.round, model.weights, model.answers) == (0, started.base_model, 0)
+    assert (await find_models(site.system.bus, started)).pick(None) == 0
+
+
+async def test_taking_out_a_liar_repairs_the_model_at_once_and_keeps_the_open_answers(shop, site, tmp_path):
+    await shop.start(2)
+    for name in ("ann", "bob", "eve", "cy", "dan"):
+        await shop.answer(name, lies=name == "eve")
+    eve = (await site.event(UpdateSubmitted, 3)).client
+    assert (await site.event(ModelEvaluated, 3)).updated.accuracy < 0.5
+    async with shop.at_new_gateway():
+        assert (await shop.in_round(3)).round == 1
+
+    code, said = await run_command(site.system.server, "round", "start", site.run, "--without", eve)
+
+    assert (code, said.strip()) == (0, f"round 4 of birds takes out the answers of {eve}")
+    assert (await site.model_when(lambda model: model.round == 4)).answers == 8
+    assert (await site.event(RoundClosed, 3)).reason == "operator"
+    await shop.refuses("has no answers", visitors=[eve])
+    await shop.refuses("has no visitor 'nobody'", visitors=["nobody"])
+    await replayed(site, path := tmp_path / "run.jsonl", "all")
+    recording = load_recording(path)
+    log = log_of(recording.events)
+    assert "clearly worse, so pages keep round 1" in log
+    assert f"round 4: new model without {eve}; it rests on 8 answers" in log
+    what_if = WhatIf(recording)
+    assert [row.accuracy for row in what_if.by_round(OtherAggregation(without=[eve]))] == [1] * 4
+    assert what_if.by_user(2, OtherAggregation())[-1].accuracy == 1
+    with pytest.raises(FedbusError, match="do not fit"):
+        what_if.by_round(OtherAggregation(strategy="fedavg"))
+
+
+async def test_only_an_administrator_takes_out_a_round_and_going_back_restores_its_sums(shop, site, tmp_path):
+    await shop.start(1)
+    await shop.answer("ann")
+    await shop.answer("bob")
+    good = await site.model_when(lambda model: model.round == 2)
+    admin = await shop.token("admin")
+    for token in (site.token, await shop.token("train")):
+        assert await shop.status(token, "/runs/birds/removals", {"rounds": [1]}) == 403
+        assert await shop.status(token, "/runs/birds/back", {"round": 1}) == 403
+    for rounds in ([], [0], [9], [1] * 101):
+        assert await shop.status(admin, "/runs/birds/removals", {"rounds": rounds}) == 400
+
+    await shop.in_round(3)
+    assert await shop.status(admin, "/runs/birds/removals", {"rounds": [1, 2]}) == 201
+    assert (await shop.in_round(5)).weights == shop.started.base_model
+    assert await shop.status(admin, "/runs/birds/back", {"round": 2}) == 201
+    assert (await shop.in_round(6)).weights == good.weights
+    await shop.answer("cy")
+
+    assert (await site.model_when(lambda model: model.round == 6)).answers == 6
+    undone = [entry for entry in await audit_entries(shop.bus) if entry.by.startswith("the admin token")]
+    assert [entry.detail for entry in undone] == ["took out round 1, round 2", "went back to round 2"]
+    await replayed(site, path := tmp_path / "run.jsonl", "all")
+    assert all(row.loss == row.recorded_loss for row in WhatIf(load_recording(path)).by_round(OtherAggregation()))
+    with pytest.raises(RunFileError, match="cannot continue"):
+        await successor_of(shop.bus, shop.started, None, {})
+
+
+async def test_a_masked_round_is_taken_out_without_its_helper(shop, site, tmp_path):
+    token, record = new_token("help", helper="north")
+    await shop.bus.tokens.put(record)
+    async with background(Helper(lambda: Address(site.url, token), HelperFolder(tmp_path / "north", "north")).serve()):
+        await shop.start(10, masked=True, protection={"helpers": ["north"]})
+        await asyncio.gather(*(shop.answer(f"v{at}") for at in range(11)))
+        assert (await site.model_when(lambda model: model.round == 1)).answers == 20
+    await shop.refuses("masks of birds hide", visitors=[(await site.event(UpdateSubmitted)).client])
+
+    await take_out(shop.bus, site.run, rounds=[1])
+
+    assert (await shop.in_round(4)).answers == 0
+    assert "too few visitors for a masked sum" in (await site.event(RoundFailed)).reason
+    await replayed(site, tmp_path / "run.jsonl")
+
+
+@pytest.mark.usefixtures("two_kept_rounds")
+async def test_old_parts_are_refused_but_the_way_back_to_the_shared_model_stays(shop, site, monkeypatch):
+    monkeypatch.setattr(memory, "MAX_PARTS", 4)
+    await shop.start(1)
+    for number in range(1, 7):
+        await shop.answer(f"v{number}", lies=number > 1)
+    await site.event(ModelEvaluated, 7)
+    await shop.in_round(7)
+    await prune(site)
+
+    await shop.refuses("only a total of the answers before round 5", rounds=[4])
+    with pytest.raises(RoundRefusedError, match="no longer keeps the class sums"):
+        await go_back(shop.bus, site.run, 2)
+    await go_back(shop.bus, site.run, 1)
+    await shop.in_round(8)
+    await shop.answer("ann")
+
+    assert (await site.model_when(lambda model: model.round == 8)).answers == 4
+    await site.verify()
+
+
+async def test_tokens_for_training_and_watching_read_no_sums_and_no_trusted_examples(shop, site):
+    await shop.start(1, photos="trusted")
+    await shop.answer("ann")
+    assert (await shop.in_round(2)).trusted == 20
+    published, submitted = await site.event(ModelPublished), await site.event(UpdateSubmitted)
+    secrets = (shop.started.server_state, published.server_state, submitted.update, shop.photos)
+    train, watch = await shop.token("train"), await shop.token("watch")
+
+    async def check() -> None:
+        assert await shop.status(train, f"/objects/{published.model.sha256}") == 200
+        for token in (site.token, train, watch):
+            assert [await shop.status(token, f"/objects/{ref.sha256}") for ref in secrets] == [404] * 4
+
+    await check()
+    await cancel_run(shop.bus, site.run)
+    await shop.refuses("has ended", rounds=[1])
+    async with shop.at_new_gateway():
+        await check()
