@@ -46,6 +46,7 @@ from fedbus.artifacts.ort_training.building.graphs import LEARNING_RATE_INITIALI
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 from fedbus.artifacts.pixels import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref
+from tests.vectors.class_sums import class_sum_cases
 from tests.vectors.fits import coefficient_cases
 from tests.vectors.local_steps import local_step_cases
 from tests.vectors.model_choices import choice_cases
@@ -80,6 +81,7 @@ def all_vectors() -> dict[str, object]:
     return {
         "augment": augment_cases(),
         "repeated_copies": repeated_copies_cases(),
+        "class_sums": class_sum_cases(),
         "pixels": pixel_cases(),
         "encodings": encoding_cases(),
         "learning_rates": learning_rate_cases(),

@@ -1,0 +1,244 @@
+"""With class sums, each answer of a visitor is sent at once and counts once, whatever happens to page and gateway."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+import pytest_asyncio
+from playwright.async_api import Browser, Page
+from websockets.asyncio.client import connect
+
+from fedbus.agents.core.client_protocol import messages as m
+from fedbus.agents.core.learning.class_sums import ClassSums
+from fedbus.agents.core.learning.task import TaskResult
+from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
+from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
+from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, UpdateSubmitted
+from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.run_control.undo import go_back
+from fedbus.agents.tools.analysis.verify import verify_run
+from tests.broker.gateway.test_visitors import queue_up
+from tests.browser.any_page import HELPERS, School, school_with_site
+from tests.visitors import Visitor, start_visitor_run
+
+pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
+
+CLASSES = ("won", "meet")
+SCRIPT = """async ([gateway, token]) => {
+  const { join } = await import(`${gateway}/client.js`);
+  window.client = join(gateway, { token, consent: () => true });
+  // A number stands for a text, which has its binary digits as words.
+  const textOf = (number) => number.toString(2).replaceAll(0, 'we ').replaceAll(1, 'a ');
+  window.add = (numbers, label = 0) => client.add(numbers.map(textOf), numbers.map(() => label));
+  // `fault` is what happens to the next update.
+  const { send } = WebSocket.prototype;
+  WebSocket.prototype.send = function (frame) {
+    const fault = typeof frame === 'string' ? null : window.fault;
+    if (fault) window.fault = null;
+    if (fault === 'damaged') frame[frame.length - 8] ^= 1;
+    if (fault === 'unanswered') this.onmessage = null;
+    if (fault !== 'lost') send.call(this, frame);
+    if (fault === 'unanswered' || fault === 'lost') client.stop();
+  };
+}"""
+
+
+class Scripted(Visitor):
+    """A visitor whose examples all have the last class."""
+
+    async def encoded(self, place: m.Assignment, examples: int = 1, corrected: int = 0, delta: Any = 0) -> TaskUpload:
+        spec = TaskSpec.model_validate_json(await self.get(f"/objects/{place.task.spec.sha256}"))
+        width = (spec.sums - 1) // len(CLASSES) - 1
+        sums = ClassSums.of(np.eye(examples, width), [1] * examples, len(CLASSES))
+        counts = {"examples": examples, "trained_images": examples, "mismatched_images": 0}
+        metrics = UpdateMetrics(predictions=(), own_examples=True, **counts)
+        result = TaskResult(np.zeros(0, np.float32), metrics, None, sums=sums.integers())
+        return uploads_for(spec, check_task(place.task, spec, ClientPolicy())).encode(place.task, result)
+
+
+@dataclass
+class Run:
+    """One test's run."""
+
+    school: School
+    chromium: Browser
+    encoder: Path
+    name: str = ""
+    token: str = ""
+
+    async def start(self, name: str, places: Any = 2, **settings: Any) -> None:
+        self.name, self.token = name, await self.school.token(name)
+        settings |= {"model": self.encoder, "classes": CLASSES, "strategy": "class-sums"}
+        await start_visitor_run(self.school.system.bus, name, places, **settings)
+
+    def other(self, name: str = "other", address: str = "127.0.0.1") -> Scripted:
+        return Scripted(self.school.site.gateway, self.token, name, address)
+
+    @contextlib.asynccontextmanager
+    async def page(self, gateway: str = "") -> AsyncIterator[Page]:
+        async with self.school.site.visit(self.chromium) as visitor:
+            await self.load(visitor.page, gateway)
+            yield visitor.page
+            visitor.errors[:] = [error for error in visitor.errors if not (gateway and "net::ERR" in error)]
+
+    async def load(self, page: Page, gateway: str = "") -> None:
+        await page.goto(f"{self.school.site.origin}/blank.html")
+        await page.evaluate(SCRIPT, [gateway or self.school.site.gateway, self.token])
+
+    async def event(self, kind: type, count: int = 1) -> Any:
+        return (await self.school.system.events_until(self.name, kind, count=count))[-1]
+
+    async def answers_in_model(self, count: int = 1) -> int:
+        published = await self.event(ModelPublished, count)
+        assert not (await verify_run(self.school.system.bus, self.name)).problems
+        return published.head.answers
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def school(tmp_path_factory: pytest.TempPathFactory, client_page: Path) -> AsyncIterator[School]:
+    async with school_with_site(tmp_path_factory.mktemp("school"), client_page) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def encoder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    from transformers import DistilBertConfig, DistilBertModel
+
+    from tests.unit.artifacts.test_text_classifier import SIZES, with_tokenizer
+
+    folder = tmp_path_factory.mktemp("encoder")
+    DistilBertModel(DistilBertConfig(dim=16, n_layers=1, n_heads=2, hidden_dim=8, **SIZES)).save_pretrained(folder)
+    return with_tokenizer(folder)
+
+
+@pytest.fixture
+def run(school: School, chromium: Browser, encoder: Path) -> Run:
+    return Run(school, chromium, encoder)
+
+
+async def shows(page: Page, arrived: int, answers: str = "arrived") -> None:
+    status = "client.state.visitor?.status"
+    await page.wait_for_function(f"{status}.answers === '{answers}' && {status}.arrived === {arrived}")
+
+
+async def answer(page: Page, *numbers: int) -> None:
+    """Give the answers with these numbers, which count from 1. Wait until each has arrived."""
+    for number in numbers:
+        await page.evaluate(f"add([{number}])")
+        await shows(page, number)
+
+
+async def answer_and_fail(page: Page, number: int, fault: str) -> None:
+    await page.evaluate(f"window.fault = '{fault}'; add([{number}])")
+    await page.wait_for_function("fault === null")
+
+
+async def test_a_visitor_who_answers_three_times_and_leaves_has_given_three_answers(run: Run) -> None:
+    await run.start("three")
+    async with run.page() as page:
+        await answer(page, 1, 2, 3)
+        assert await page.evaluate("client.state.visitor.missing") == 1
+    await run.other().visit()
+    assert await run.answers_in_model() == 3 + 1
+
+
+async def test_three_masked_answers_count_in_a_sum_of_ten_visitors(run: Run) -> None:
+    async with run.school.helpers():
+        await run.start("masked", 10, masked=True, protection={"helpers": HELPERS})
+        async with run.page() as page:
+            await answer(page, 1, 2, 3)
+        await asyncio.gather(*(run.other(f"other-{at}").visit() for at in range(9)))
+        assert await run.answers_in_model() == 3 + 9
+    third = await run.event(UpdateSubmitted, 3)
+    assert (third.encoding, third.metrics.examples, third.metrics.judged) == ("masked", 1, 0)
+
+
+async def test_answers_count_once_although_updates_and_acknowledgements_get_lost(run: Run) -> None:
+    await run.start("faults")
+    async with run.page() as page:
+        await answer_and_fail(page, 1, "unanswered")
+        await run.event(UpdateSubmitted)
+        await run.load(page)
+        await shows(page, 1)
+        await answer_and_fail(page, 2, "damaged")
+        await shows(page, 2)
+
+        await answer_and_fail(page, 3, "unanswered")
+        await run.event(UpdateSubmitted, 4)
+        await run.other().visit()
+        assert await run.answers_in_model() == 3 + 1
+
+        await run.load(page)
+        await answer(page, 4)
+        await answer_and_fail(page, 5, "lost")
+        await run.other().visit()
+        assert await run.answers_in_model(2) == 4 + 2
+
+        await run.load(page)
+        await shows(page, 5)
+        await run.other().visit()
+        assert await run.answers_in_model(3) == 5 + 3
+
+
+async def test_the_answers_of_two_tabs_outlast_a_dropped_round_and_a_restart_of_the_gateway(run: Run) -> None:
+    await run.start("restart")
+    system, origins = run.school.system, [run.school.site.origin]
+    await asyncio.gather(run.other("a").visit(), run.other("b").visit())
+    async with contextlib.AsyncExitStack() as browser:
+        async with system.gateway(origins=origins) as url:
+            first = await browser.enter_async_context(run.page(url))
+            second = await first.context.new_page()
+            await run.load(second, url)
+            await asyncio.gather(first.evaluate("add([1])"), second.evaluate("add([2])"))
+            await shows(first, 2)
+        await go_back(system.bus, run.name, 0)
+        await run.event(RoundPlanned, 3)
+        async with system.gateway(origins=origins, port=int(url.rpartition(":")[2])):
+            await answer(first, 3)
+            number = await run.other().visit()
+            assert await run.answers_in_model(number - 1) == 3 + 1
+
+
+async def test_a_full_browser_makes_room_and_a_full_round_passes_answers_on(run: Run) -> None:
+    await run.start("faithful", examples_per_user=150)
+    async with run.page() as page:
+        await page.evaluate("add([...Array(200).keys()])")
+        await shows(page, 150, "nextRound")
+        await run.other().visit()
+        await run.event(RoundPlanned, 2)
+        await page.evaluate("add([200])")
+        await shows(page, 200)
+    await run.other().visit()
+    assert await run.answers_in_model(2) == 201 + 2
+
+
+async def test_an_address_is_limited_by_visitors_and_a_visitor_by_updates(run: Run) -> None:
+    await run.start("limits", {"places": 4, "per_address": 2}, examples_per_user=1)
+    first, second, third = (run.other(name, "127.0.0.2") for name in "abc")
+    assert [await each.visit() for each in (first, first, second, second)] == [1] * 4
+    async with first.connected(), third.connected():
+        await queue_up(first)
+        await queue_up(third)
+        assert [await run.other(name).visit() for name in "de"] == [1, 1]
+        assert [(await each.receive(m.Assignment)).task.round for each in (first, third)] == [2, 2]
+    assert await run.answers_in_model() == 4
+
+
+async def test_a_released_page_gets_no_place_and_is_told_why(run: Run) -> None:
+    await run.start("released")
+    await run.other().visit()
+    hello = m.Hello(protocol=1, token=run.token, client="old", engine="old", visitor=True, protection=True)
+    async with connect(run.school.site.gateway.replace("http", "ws") + "/ws", proxy=None) as socket:
+        for message in (hello, m.Ready()):
+            await socket.send(message.model_dump_json())
+            reply = m.parse_server_message(await socket.recv())
+    assert reply.code == "version"
+    assert "too old for a run with --strategy class-sums" in reply.message
