@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import { build, type Plugin } from 'vite';
+import * as ENGLISH from '../src/package/words/english.ts';
 
 const SOURCES = join(import.meta.dirname, '..', 'src');
 /** The source of each file. A file imports the others instead of containing them, unless it is a worker. */
@@ -12,9 +13,13 @@ const BUNDLES = {
   'client-element.js': 'package/element.ts',
   'client-run.js': 'package/visit.ts',
   'client-sw.js': 'package/service_worker.ts',
+  'client-views.js': 'package/element/views.ts',
   'client-visitor.js': 'package/visitor/visitor.ts',
   'client-worker.js': 'package/worker/main.ts',
 };
+
+/** The element checks the keys of a page's words before it has loaded its own sentences. */
+const WORD_KEYS = Object.keys(Object.assign({}, ...Object.values(ENGLISH))).join(' ');
 
 async function bundle(fileName: string, source: string, outDir: string): Promise<void> {
   const entry = join(SOURCES, source);
@@ -32,6 +37,7 @@ async function bundle(fileName: string, source: string, outDir: string): Promise
     logLevel: 'warn',
     publicDir: false,
     plugins: [others],
+    define: { WORD_KEYS: JSON.stringify(WORD_KEYS) },
     build: {
       target: 'es2022',
       outDir,

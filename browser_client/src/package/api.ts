@@ -110,6 +110,8 @@ export interface About {
   readonly reason: string;
   /** For a shared model, the round that has made its weights. It is 0 before the first. */
   readonly round?: number;
+  /** For the shared model of a run with visitors, the number of their answers that it has learned from. */
+  readonly answers?: number;
   /** For the shared model of a table, the cells of a row. */
   readonly columns?: readonly Field[];
 }

@@ -1,16 +1,18 @@
 /** Defines `<fedbus-client>`, which takes part in a run, or with the attribute `model` learns from the visitor. */
-import type { ClientState } from './client';
-import { joining } from './element/joining';
+import type { ClientState, Words } from './client';
+import { addStyle, h } from './element/dom';
+import STYLE from './element/front.css?inline';
+import { open } from './element/opening';
+import { wordingOf } from './element/owner_words';
 import type { ModelState } from './element/state';
-import STYLE from './element/style.css?inline';
-import { teaching } from './element/teaching';
-import { h } from './element/view';
 
-export type { ModelState };
+export type { ModelState, Words };
 
 const TAG = 'fedbus-client';
-/** A change of one of these starts the element anew. It reads `epochs` and `learning-rate` when it trains. */
-const ATTRIBUTES = ['gateway', 'token', 'model', 'classes', 'device'];
+/** A change of one of these starts the element anew. It reads the others when it needs them. */
+const ATTRIBUTES = ['gateway', 'token', 'model', 'classes', 'device', 'loading', 'words', 'lang'];
+/** A gateway serves the script under this name. A bundler gives it another. */
+const OWN_GATEWAY = /^(https?:.+\/)client-element\.js($|\?)/.exec(import.meta.url)?.[1];
 /** A server that renders the page has no elements. */
 const Base: typeof HTMLElement = globalThis.HTMLElement ?? Object;
 
@@ -19,12 +21,27 @@ export class FedbusClientElement extends Base {
   readonly #root = this.attachShadow({ mode: 'open' });
   #shown: { readonly key: string; readonly end: AbortController } | null = null;
   #state: ClientState | ModelState | null = null;
+  #words: Words | string | undefined;
 
   constructor() {
     super();
-    const sheet = new CSSStyleSheet();
-    sheet.replaceSync(STYLE);
-    this.#root.adoptedStyleSheets = [sheet];
+    addStyle(this.#root, STYLE);
+    // Words that a page has set before this script ran would hide the setter.
+    this.#words = this.words;
+    Reflect.deleteProperty(this, 'words');
+    // The child with the words may be parsed or replaced later.
+    const changes = { childList: true, characterData: true, subtree: true };
+    new MutationObserver(() => this.#update()).observe(this, changes);
+  }
+
+  /** The owner's words, as an object or as JSON. They win over those in the HTML. */
+  get words(): Words | string | undefined {
+    return this.#words;
+  }
+
+  set words(words: Words | string | undefined) {
+    this.#words = words;
+    this.connectedCallback();
   }
 
   /** The detail of the latest `fedbus-change`. It is null while the element is not in a page. */
@@ -45,15 +62,28 @@ export class FedbusClientElement extends Base {
     this.connectedCallback();
   }
 
+  /** Return the JSON of the words in the child, the attribute and the property. */
+  #wordSources(): string[] {
+    const child = this.querySelector('script[type="application/json"]')?.textContent;
+    const property = this.#words instanceof Object ? JSON.stringify(this.#words) : this.#words;
+    return [child, this.getAttribute('words'), property].flatMap((json) => json || []);
+  }
+
   #update(): void {
-    const key = this.isConnected ? JSON.stringify(ATTRIBUTES.map((name) => this.getAttribute(name))) : '';
+    const words = this.#wordSources();
+    const settings = [...ATTRIBUTES.map((name) => this.getAttribute(name)), ...words];
+    const key = this.isConnected ? JSON.stringify(settings) : '';
     if (key === this.#shown?.key) return;
     this.#shown?.end.abort();
     this.#shown = { key, end: new AbortController() };
     this.#state = null;
     if (key === '') return this.#root.replaceChildren();
     const { signal } = this.#shown.end;
-    const box = h('div', 'box', { lang: 'en', tabIndex: -1 });
+    const language = this.closest<HTMLElement>('[lang]')?.lang || document.documentElement.lang || 'en';
+    const wording = wordingOf(words, language);
+    const box = h('div', 'box', { lang: wording.language, tabIndex: -1 });
+    // The owner's words have the direction of the page.
+    if (words.length === 0) box.dir = 'ltr';
     this.#root.replaceChildren(box);
     const attribute = (name: string): string | undefined => this.getAttribute(name)?.trim() || undefined;
     const report = (detail: ClientState | ModelState): void => {
@@ -61,7 +91,8 @@ export class FedbusClientElement extends Base {
       this.#state = detail;
       this.dispatchEvent(new CustomEvent('fedbus-change', { bubbles: true, composed: true, detail }));
     };
-    (this.hasAttribute('model') ? teaching : joining)({ box, attribute, report, signal });
+    const gateway = attribute('gateway') ?? OWN_GATEWAY;
+    void open({ root: this.#root, box, wording, gateway, attribute, report, signal }, this.hasAttribute('model'));
   }
 }
 

@@ -69,16 +69,3 @@ export function makeWorker(name: 'model' | 'trainer' | 'ticker'): Worker {
 /** Return the error for a script that did not load. Browsers do not say why. */
 export const fileMissing = (file: string): FedbusError => new FedbusError('files', `${file} did not load`);
 export const workerMissing = (): FedbusError => fileMissing(fileUrls()[WORKER]!);
-
-/** Return the absolute form of an address. Throws FedbusError if it is none, or if the browser would block it. */
-export function reachableUrl(address: string | URL): URL {
-  if (!address || !URL.canParse(address, document.baseURI)) {
-    throw new FedbusError('options', `${JSON.stringify(address)} is not an address`);
-  }
-  const url = new URL(address, document.baseURI);
-  const isLoopback = /^(127\.[\d.]+|\[::1\]|(.+\.)?localhost)$/.test(url.hostname);
-  if (location.protocol === 'https:' && /^(http|ws):/.test(url.protocol) && !isLoopback) {
-    throw new FedbusError('mixed_content', `a page with HTTPS cannot load from ${url.origin}`);
-  }
-  return url;
-}

@@ -22,6 +22,16 @@ const HINTS: Readonly<Record<string, string>> = {
 export class FedbusError extends Error {
   override readonly name = 'FedbusError';
 
+  /**
+   * Also recognise the errors of the element's first script, which has its own copy of this class.
+   *
+   * @internal
+   */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    if (this !== FedbusError) return super[Symbol.hasInstance](value);
+    return value instanceof Error && value.name === 'FedbusError';
+  }
+
   constructor(
     readonly code: string,
     message: string,

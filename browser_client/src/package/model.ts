@@ -1,5 +1,6 @@
 /** A model that predicts and trains in this page. It comes from files, or from a run. */
 import type { SharedModel } from '../schemas/generated/gateway';
+import { reachableUrl } from './address';
 import type {
   About,
   CallOptions,
@@ -14,7 +15,7 @@ import type {
   SharedOptions,
 } from './api';
 import { labelled, sendable, WorkerCalls } from './calls';
-import { engineSettings, reachableUrl } from './env';
+import { engineSettings } from './env';
 import { FedbusError } from './errors';
 import { Gateway, onlyRun } from './offer';
 import type { Source } from './worker/messages';

@@ -20,9 +20,10 @@ import { PROTOCOL_VERSION, STEP } from '../schemas/generated/constants';
 import { ClientInfo, Receipt, SharedModel } from '../schemas/generated/gateway';
 import { Ref, SignedStatement } from '../schemas/generated/protocol';
 import { gatewayBase } from '../tab/settings';
+import { isFullAddress, reachableUrl } from './address';
 import type { Offer } from './api';
-import { reachableUrl } from './env';
 import { FedbusError } from './errors';
+import { onlyOf } from './only_run';
 import type { RunSource } from './worker/messages';
 
 /** Milliseconds for a request. The browser may first ask the visitor for access to the local network. */
@@ -80,8 +81,7 @@ export class Gateway {
 
   /** Return the gateway at a page's address. Throws FedbusError if the page cannot reach it. */
   static at(address: string | URL, token?: string): Gateway {
-    // A browser would take a bare host name for a path of this site.
-    if (!/^((http|ws)s?:\/\/|[./])/i.test(String(address))) {
+    if (!isFullAddress(address)) {
       throw new FedbusError('options', `the gateway's address "${address}" must begin with https:// or http://`);
     }
     const url = reachableUrl(address);
@@ -112,7 +112,7 @@ export class Gateway {
       throw new FedbusError('version', `this package cannot train for fedbus ${info.version}`);
     }
     if (!info.origin_allowed) {
-      const hint = `Its operator must set FEDBUS_GATEWAY_ORIGINS=${origin}.`;
+      const hint = `Create a token for it: \`fedbus token create --role train --run NAME --origin ${origin}\`.`;
       throw new FedbusError('origin_refused', `the gateway does not accept pages of ${origin}`, hint);
     }
     const { role, run } = await this.#get('me', Me);
@@ -123,9 +123,9 @@ export class Gateway {
   async runs(isForOneRun: boolean): Promise<Pick<Survey, 'open' | 'only' | 'isOver'>> {
     const lines = await this.#get('runs', list(RunLine));
     const unfinished = lines.filter(isOpen);
-    const [first, second] = unfinished.length > 0 ? unfinished : lines;
-    const open = unfinished.filter((line) => !line.is_at_sites && !(line.has_visitors && second));
-    return { open, only: second ? undefined : first, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
+    const only = onlyOf(lines);
+    const open = unfinished.filter((line) => !line.is_at_sites && !(line.has_visitors && !only));
+    return { open, only, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
   }
 
   /**

@@ -6,6 +6,7 @@ import { labelled, WorkerCalls } from './calls';
 import { watchPolicy } from './content_policy';
 import { engineSettings, fileMissing, makeWorker } from './env';
 import { FedbusError } from './errors';
+import { IDLE } from './idle';
 import { type Agreement, Gateway, onlyRun, type OwnKind, type RunLine, type Survey } from './offer';
 import type { Visit, VisitState } from './visit';
 import type { Visitor } from './visitor/visitor';
@@ -17,18 +18,6 @@ export type ClientState = StateWith<FedbusError>;
 type Own = Converted & OwnKind;
 
 const OPTIONS: readonly (keyof ClientOptions)[] = ['token', 'consent', 'name', 'device', 'keepScreenOn'];
-const IDLE: ClientState = {
-  phase: 'idle',
-  run: null,
-  round: null,
-  share: 0,
-  loss: null,
-  own: false,
-  updates: 0,
-  engine: '',
-  visitor: null,
-  error: null,
-};
 /** Milliseconds between two polls while a run waits for its helpers. */
 const POLL_MS = 3_000;
 
@@ -37,7 +26,7 @@ export class Client {
   readonly #address: string | URL;
   readonly #options: ClientOptions;
   readonly #listeners = new Set<() => void>();
-  #state = Object.freeze(IDLE);
+  #state = IDLE;
   /** Lasts from `start` to `stop` or a failure. */
   #session: AbortController | null = null;
   #tab: Visit | null = null;

@@ -1,251 +1,234 @@
 /** The view for a run with visitors: the visitor asks the shared model, corrects it, and sees the next model. */
-import {
-  type About,
-  type Client,
-  type ClientState,
-  type Example,
-  type FedbusError,
-  type KeptExample,
-  Model,
-  type Offer,
-  type SharedOptions,
-} from '../client';
-import { exampleField, thumbnail, unreadable } from './inputs';
-import { asProblem, bar, button, fill, h, type Host, problemView, say } from './view';
+import { Client, type ClientState, type Device, type Example, type FedbusError, Model, type Progress } from '../client';
+import { CORRECTING, ERRORS, FORMS, FRONT, STATUS } from '../words/english';
+import { statusText } from '../words/status';
+import type { Wording } from '../words/wording';
+import { ConsentForm } from './consent_form';
+import { button, fill, h, say } from './dom';
+import type { Front } from './front';
+import type { Host } from './host';
+import { pictureOrText, rowForm, unreadable } from './inputs';
+import { KeptList } from './kept_list';
+import { despiteOutage, isOutage } from './outage';
+import type { Preview } from './preview';
+import { asProblem, problemView, restartAfterOutages } from './problems';
+import { type Label, MAX_CHOICES, Question } from './question';
+import { wordingFor } from './word_hints';
 
-/** Most classes that the visitor sees as buttons. With more, a field searches them. */
-const MAX_CHOICES = 12;
+const WORDS = { ...FRONT, ...CORRECTING, ...FORMS, ...STATUS, ...ERRORS };
+/** Pixels of the side of the photo in question, enough for a screen with double density. */
+const PHOTO_SIDE = 448;
 
-/** Show the view, and return the function that asks for consent. */
-export function correcting(
-  { box, report, signal }: Host<ClientState>,
-  client: Client,
-  gateway: string,
-  options: SharedOptions,
-): (offer: Offer) => Promise<boolean> {
-  let model: Model | null = null;
-  let error: FedbusError | null = null;
-  /** The example on the screen. `before` is the first answer to it, and `label` that of the visitor. */
-  let asked: { readonly example: Example; before?: string; label?: string | number } | null = null;
-  /** Answers the offer while it is shown. */
-  let answer: ((agrees: boolean) => void) | null = null;
-  let newest: number | undefined;
-  const rows = new Map<string, HTMLElement>();
+/** Continue below the front. `example` is what the visitor has already given to it. */
+export function correcting(host: Host<ClientState>, front: Front, preview: Preview, example: Example | null): void {
+  new Correcting(host, front, preview).use(example);
+}
 
-  const attempt = async (work: () => Promise<unknown>): Promise<void> => {
-    error = null;
-    await work().catch((reason) => (error = asProblem(reason)));
-    render();
-  };
-  const version = h('small', 'version');
-  const input = h('div', 'input');
-  const subject = h('div', 'subject');
-  const result = h('div', 'verdict', { ariaLive: 'polite' });
-  const step = h('div', 'step', { tabIndex: -1 });
-  const terms = h('div', 'terms', { tabIndex: -1 });
-  const card = h('div', 'card', { hidden: true }, subject, result, step, terms);
-  const status = h('p', 'status news', { role: 'status' });
-  const progress = h('progress', 'progress', { ariaLabel: 'Progress of the training' });
-  const [problem, showProblem] = problemView();
-  const retry = button('', () => (client.start(), model ?? attempt(load)), 'primary');
-  const list = h('div', 'examples');
-  const forget = (id?: string): unknown =>
-    attempt(async () => (await client.forget(id), answer?.(false), (asked = null), box.focus()));
-  const keptTitle = h(
-    'div',
-    'heading',
-    {},
-    h('strong', '', {}, 'Kept in this browser'),
-    button('Delete all', () => forget(), 'quiet'),
-  );
-  const kept = h('div', 'kept', {}, keptTitle, list);
-  const title = h('div', 'heading', {}, h('strong', 'title', {}, 'Try the model'), version);
-  box.part.add('visitor');
-  box.replaceChildren(title, input, card, status, progress, problem, retry, kept);
+class Correcting {
+  readonly #wording: Wording<keyof typeof WORDS>;
+  readonly #options: { readonly token: string; readonly device: Device };
+  readonly #client: Client;
+  #model: Model | null = null;
+  #loading: Promise<void> | null = null;
+  #question: Question | null = null;
+  #error: FedbusError | null = null;
+  /** The newest round that the client has reported. */
+  #round: number | undefined;
+  /** The answers that the client has not taken yet, each with whether the server is the reason. */
+  readonly #pending = new Set<{ isOffline: boolean }>();
 
-  async function load(): Promise<void> {
-    const [meter, size] = [h('progress', 'progress', { ariaLabel: 'Download' }), h('small', 'figures')];
-    input.replaceChildren('Loading the model…', meter, size);
-    render();
-    model = await Model.shared(gateway, {
-      ...options,
-      signal,
-      onProgress: ({ loaded, total }) => {
-        fill(meter, (loaded / total) % 1 || null);
-        say(size, `${(loaded / 1e6).toFixed(1)} of ${(total / 1e6).toFixed(1)} MB`);
-      },
-    }).finally(() => input.replaceChildren());
-    signal.addEventListener('abort', () => model!.close());
-    const intro = h('p', 'text', {}, 'It answers on your device. If it is wrong, you can teach it.');
-    input.append(
-      intro,
-      exampleField(model.about, (read) => attempt(async () => ask({ example: read() }))),
-    );
-    const last = client.state.visitor!.examples.at(-1);
-    if (last) await ask({ ...last });
+  readonly #download = h('div', 'download');
+  readonly #card = h('div', 'card');
+  readonly #status = h('p', 'status news', { role: 'status' });
+  readonly #retry = button('', () => this.use(null));
+  readonly #learned = h('small', 'learned');
+  readonly #version = h('small', 'version');
+  readonly #consent: ConsentForm;
+  readonly #kept: KeptList;
+  readonly #showProblem: (error: FedbusError | null) => void;
+
+  constructor(
+    private readonly host: Host<ClientState>,
+    private readonly front: Front,
+    private readonly preview: Preview,
+  ) {
+    const { attribute, signal } = host;
+    this.#wording = wordingFor(host, WORDS);
+    this.#consent = new ConsentForm(host);
+    this.#kept = new KeptList(this.#wording, {
+      open: ({ example, label }) => this.use(example, label),
+      forget: (id) => this.#attempt(() => this.#forget(id)),
+    });
+    const [problem, showProblem] = problemView(host);
+    this.#showProblem = showProblem;
+    const footer = h('div', 'footer', {}, this.#learned, this.#version);
+    host.box.append(this.#download, this.#card, this.#consent.node, this.#status, problem, this.#retry);
+    host.box.append(this.#kept.node, footer);
+    front.onUse = (example) => this.use(example);
+
+    this.#options = { token: attribute('token') ?? '', device: (attribute('device') ?? 'auto') as Device };
+    this.#client = new Client(host.gateway!, { ...this.#options, consent: ({ facts }) => this.#consent.ask(facts!) });
+    restartAfterOutages(this.#client, signal);
+    const unsubscribe = this.#client.subscribe(() => this.#follow());
+    signal.addEventListener('abort', () => {
+      unsubscribe();
+      this.#client.stop();
+      this.#model?.close();
+    });
   }
 
-  async function ask(next: NonNullable<typeof asked>): Promise<void> {
-    answer?.(false);
-    asked = next;
-    for (const node of [subject, step]) node.replaceChildren();
-    result.replaceChildren(h('progress', 'progress', { ariaLabel: 'The model is thinking' }));
-    render();
-    const shown = await pictureOrText(next.example, 448);
-    if (asked !== next) return;
-    subject.replaceChildren(shown);
-    await (shown ? predict() : Promise.reject(unreadable([next.example as Blob]))).catch(
-      (reason) => ((asked = null), Promise.reject(reason)),
-    );
+  /** Start whatever is not running, and ask the model about an example, or else about the latest one. */
+  use(example: Example | null, label?: Label): void {
+    if (example !== null) this.#pose(example, label);
+    void this.#attempt(async () => {
+      if (['idle', 'failed'].includes(this.#client.state.phase)) this.#client.start();
+      if (this.#model === null) await (this.#loading ??= this.#load());
+      const latest = this.#client.state.visitor?.examples.at(-1);
+      if (this.#question === null && latest) this.#pose(latest.example, latest.label);
+      await this.#predict();
+      if (label !== undefined) this.#card.scrollIntoView({ block: 'nearest' });
+    });
+  }
+
+  /** Do some work, and show its result or its failure. */
+  async #attempt<T>(work: () => Promise<T>): Promise<T | undefined> {
+    this.#error = null;
+    this.#render();
+    try {
+      return await work();
+    } catch (reason) {
+      this.#error = asProblem(reason);
+      // The worker has crashed, so the next attempt needs a new one.
+      if (this.#error.code === 'closed') this.#model = null;
+      return undefined;
+    } finally {
+      this.#render();
+    }
+  }
+
+  async #load(): Promise<void> {
+    const { front } = this;
+    const onOutage = (): void => front.showNotice('unavailable');
+    try {
+      this.#model = await despiteOutage(() => this.#downloadModel(), onOutage, this.host.signal);
+    } finally {
+      this.#loading = null;
+      front.showNotice();
+    }
+    const { about } = this.#model;
+    front.showSize();
+    if (about.input === 'vectors') {
+      const hadFocus = front.input.matches(':focus-within');
+      const onRow = (read: () => Example): unknown => this.#attempt(async () => this.use(read()));
+      front.input.replaceChildren(rowForm(about, this.#wording, onRow));
+      if (hadFocus) front.input.querySelector<HTMLElement>('[part~=field]')!.focus();
+    } else if (about.input !== this.preview.input) {
+      front.showField(about.input);
+    }
+  }
+
+  async #downloadModel(): Promise<Model> {
+    const label = this.#wording.text('loading');
+    const meter = h('progress', 'progress', { ariaLabel: label });
+    this.#download.replaceChildren(h('small', 'figures', {}, label), meter);
+    const onProgress = ({ loaded, total }: Progress): void => {
+      this.front.showNotice();
+      // The engine loads and starts without reporting progress.
+      fill(meter, loaded > 0 && loaded < total ? loaded / total : null);
+    };
+    const options = { ...this.#options, signal: this.host.signal, onProgress };
+    return Model.shared(this.host.gateway!, options).finally(() => this.#download.replaceChildren());
+  }
+
+  #pose(example: Example, label?: Label): void {
+    const teacher = {
+      isOpen: () => this.#client.state.visitor?.open ?? true,
+      teach: this.#teach.bind(this),
+    };
+    const question = new Question(this.#wording, teacher, example, label);
+    this.#consent.answer(false);
+    this.#question = question;
+    this.#card.replaceChildren(question.subject, question.result, question.step);
   }
 
   /** Show what the newest model says. Without a connection, the loaded one answers. */
-  async function predict(): Promise<void> {
-    const shown = asked;
-    await model!.update().catch(() => false);
-    if (shown === null) return;
-    const [best = []] = await model!.predict([shown.example], { top: MAX_CHOICES });
-    if (asked !== shown) return;
-    const { label, value } = best[0]!;
-    const says = value === undefined ? label : String(Number(value.toPrecision(4)));
-    const isFirst = shown.before === undefined;
-    shown.before ??= says;
-    result.replaceChildren(
-      h('small', '', {}, isFirst ? 'The model says' : 'The new model says'),
-      h('strong', 'answer', {}, says),
-      ...(shown.before === says ? [] : [h('small', '', {}, `Before, it said ${shown.before}.`)]),
-      h('div', 'predictions', {}, ...best.slice(0, value === undefined ? 3 : 0).map((one) => bar(one, false))),
-    );
-    // A new model must not interrupt a visitor who is answering.
-    if (!isFirst && !step.querySelector('[part~=right]')) return;
-    const teach = (given: string | number): unknown =>
-      attempt(async () => {
-        go(h('progress', 'progress', { ariaLabel: 'Preparing your answer' }));
-        try {
-          if (await client.add([shown.example], [given])) shown.label = given;
-        } finally {
-          if (asked === shown) go(...question());
-        }
-      });
-    const question = (): Node[] => {
-      if (shown.label !== undefined)
-        return [h('p', 'text', {}, 'Your answer: ', h('strong', '', {}, String(shown.label)))];
-      if (!client.state.visitor!.open) return [];
-      if (value !== undefined) return [numberField(teach)];
-      const likely = best.slice(1).map((one) => one.label);
-      const wrong = button('Wrong', () => go(...classField(model!.about, likely, teach)));
-      return [
-        h(
-          'div',
-          'buttons',
-          {},
-          button('Right', () => teach(label), 'right'),
-          wrong,
-        ),
-      ];
-    };
-    step.replaceChildren(...question());
-  }
-
-  /** Show the next step. It takes the focus, because the pressed button disappears. */
-  function go(...nodes: Node[]): void {
-    step.replaceChildren(...nodes);
-    step.focus();
-  }
-
-  function rowOf(one: KeptExample): HTMLElement {
-    const text = h('span', '', {}, h('strong', '', {}, String(one.label)), h('small', ''));
-    const opener = h('button', 'opener', { title: 'Ask the model again' }, text);
-    opener.onclick = () =>
-      model && attempt(() => ask({ ...one })).then(() => card.scrollIntoView({ block: 'nearest' }));
-    void pictureOrText(one.example).then((node) => opener.prepend(node));
-    const remover = Object.assign(
-      button('Delete', () => forget(one.id), 'quiet'),
-      { ariaLabel: `Delete ${one.label}` },
-    );
-    return h('div', 'example', {}, opener, remover);
-  }
-
-  function render(): void {
-    const { state } = client;
-    const { text, examples, model: round } = state.visitor!;
-    if (model && round !== newest && (newest = round) !== model.about.round) void attempt(predict);
-    say(version, model ? `Version ${model.about.round}` : '');
-    say(status, state.phase === 'failed' ? '' : text);
-    say(retry, state.phase === 'failed' || (error && !model) ? 'Try again' : '');
-    card.hidden = asked === null;
-    progress.hidden = state.phase !== 'training';
-    fill(progress, state.share % 1 || null);
-    kept.hidden = examples.length === 0;
-    const wanted = new Map(examples.map((one) => [one.id + one.label, one]));
-    for (const [key, row] of rows) if (!wanted.has(key) && rows.delete(key)) row.remove();
-    for (const [key, one] of wanted) {
-      if (!rows.has(key)) list.prepend(rows.set(key, rowOf(one)).get(key)!);
-      say(rows.get(key)!.querySelector('small')!, one.counted ? '✓ counted' : 'not counted yet');
+  async #predict(): Promise<void> {
+    const model = this.#model!;
+    const question = this.#question;
+    this.#render();
+    await model.update().catch(() => false);
+    if (question === null) return;
+    try {
+      const subject = question.subject.firstChild ?? (await pictureOrText(question.example, this.#wording, PHOTO_SIDE));
+      if (subject === null) throw unreadable([question.example as Blob], this.#wording);
+      question.subject.replaceChildren(subject);
+      const [predictions] = await model.predict([question.example], { top: MAX_CHOICES });
+      question.show(predictions!, model.about);
+    } catch (error) {
+      if (question !== this.#question) return;
+      this.#question = null;
+      throw error;
     }
-    showProblem(error ?? state.error);
-    report(error ? { ...state, error } : state);
   }
 
-  signal.addEventListener('abort', client.subscribe(render));
-  void attempt(load);
-  return ({ text }) =>
-    new Promise((resolve) => {
-      answer = (agrees) => (terms.replaceChildren(), (step.hidden = false), resolve(agrees));
-      const paragraphs = text.split('\n\n').flatMap((paragraph) => {
-        const [first, ...items] = paragraph.split('\n• ');
-        const bullets = items.map((item) => h('li', '', {}, item));
-        return [h('p', 'text', {}, first!), h('ul', '', { hidden: items.length === 0 }, ...bullets)];
-      });
-      const buttons = [button('Agree', () => answer!(true), 'primary'), button('No, thanks', () => answer!(false))];
-      step.hidden = true;
-      terms.append(
-        h('strong', '', {}, 'Teach the shared model?'),
-        h('div', 'offer', {}, ...paragraphs),
-        h('div', 'buttons', {}, ...buttons),
-      );
-      terms.focus();
-    });
-}
+  async #teach(example: Example, label: Label): Promise<boolean> {
+    const answer = { isOffline: false };
+    this.#pending.add(answer);
+    // "Delete all" also withdraws an answer that is waiting for the server.
+    const add = async (): Promise<boolean> => this.#pending.has(answer) && this.#client.add([example], [label]);
+    const onOutage = (): void => {
+      answer.isOffline = true;
+      this.#render();
+    };
+    const isKept = await this.#attempt(() =>
+      despiteOutage(add, onOutage, this.host.signal).finally(() => this.#pending.delete(answer)),
+    );
+    return isKept === true;
+  }
 
-async function pictureOrText(example: Example, side?: number): Promise<Node | string> {
-  if (example instanceof Blob) return (await thumbnail(example, side)) ?? '';
-  const cells =
-    typeof example === 'string' ? [example] : Object.values(example).map((cell) => (cell === '' ? null : cell) ?? '–');
-  return h('span', 'quote', {}, cells.join(' · ').replace(/^(.{200}).+/su, '$1…'));
-}
+  async #forget(id?: string): Promise<void> {
+    if (id === undefined) this.#pending.clear();
+    await this.#client.forget(id);
+    this.#consent.answer(false);
+    this.#question = null;
+    this.host.box.focus();
+  }
 
-function numberField(teach: (value: number) => unknown): Node {
-  const field = h('input', 'field', { type: 'number', step: 'any', required: true });
-  const onsubmit = (): boolean => (teach(field.valueAsNumber), false);
-  return h(
-    'form',
-    'form',
-    { onsubmit },
-    h('label', '', {}, 'The right answer', field),
-    h('button', 'button primary', {}, 'Teach the model'),
-  );
-}
+  /** Show the client's new state, and ask a new model again. */
+  #follow(): void {
+    const round = this.#client.state.visitor?.model;
+    if (this.#model !== null && round !== this.#round) {
+      this.#round = round;
+      if (round !== this.#model.about.round) void this.#attempt(() => this.#predict());
+    }
+    this.#render();
+  }
 
-/** Return a button for each of the `likely` classes, and a search if the model has more. */
-function classField({ classes }: About, likely: readonly string[], teach: (label: string) => unknown): Node[] {
-  const choices = h('div', 'buttons choices', { role: 'group', ariaLabel: 'The right answer' });
-  const placeholder = `Search ${classes.length} answers`;
-  const field = h('input', 'field', {
-    type: 'search',
-    placeholder,
-    ariaLabel: placeholder,
-    hidden: classes.length <= MAX_CHOICES,
-  });
-  const search = (): void => {
-    const word = field.value.trim().toLowerCase();
-    const place = (name: string): number => name.toLowerCase().indexOf(word);
-    const found = word
-      ? classes.filter((name) => place(name) >= 0).sort((a, b) => place(a) - place(b) || a.length - b.length)
-      : likely;
-    const buttons = found.slice(0, MAX_CHOICES).map((name) => button(name, () => teach(name)));
-    choices.replaceChildren(...(found.length > 0 ? buttons : [h('small', '', {}, 'The model has no such answer.')]));
-  };
-  (field.oninput = search)();
-  return [h('strong', '', {}, 'What is the right answer?'), field, choices];
+  #render(): void {
+    if (this.host.signal.aborted) return;
+    const { text } = this.#wording;
+    const { state } = this.#client;
+    const { round, answers } = this.#model?.about ?? {};
+    // An outage ends by itself, and the notice or the status mentions it.
+    const problem = this.#error ?? (isOutage(state.error) ? null : state.error);
+    const isStuck = problem !== null && (state.phase === 'failed' || this.#model === null);
+    this.#card.hidden = this.#question === null || this.#model === null;
+    this.#showStatus();
+    this.#showProblem(problem);
+    say(this.#retry, isStuck ? text('retry') : '');
+    this.#kept.show(state.visitor?.examples ?? []);
+    say(this.#learned, answers ? text('learnedFrom', { count: answers }) : '');
+    say(this.#version, round ? text('version', { count: round }) : '');
+    this.host.report(this.#error ? { ...state, error: this.#error } : state);
+  }
+
+  #showStatus(): void {
+    const { phase, visitor } = this.#client.state;
+    // What the client says about earlier answers must not pass for news about a pending one.
+    const isCurrent = this.#pending.size === 0 && phase !== 'failed';
+    const status = isCurrent ? visitor?.status : undefined;
+    const isOffline = [...this.#pending].some((answer) => answer.isOffline);
+    say(this.#status, isOffline ? this.#wording.text('offline') : status && statusText(status, this.#wording));
+    this.#status.part.toggle('done', status?.answers === 'arrived');
+  }
 }

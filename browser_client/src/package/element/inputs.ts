@@ -1,22 +1,29 @@
 /** The fields in which a visitor gives examples: pictures from files or the camera, and lines of text or numbers. */
 import { drawCentre } from '../../training/shrink';
 import { type About, type Example, FedbusError, type Field } from '../client';
-import { button, counted, h } from './view';
+import type { FORMS, TEACHING } from '../words/english';
+import type { Wording } from '../words/wording';
+import { button, form, h, photoChooser } from './dom';
+import { VisitorMistake } from './problems';
 
 /** Pixels of a thumbnail's side, enough for a screen with double density. */
 const THUMBNAIL = 112;
 /** Milliseconds between two pictures while the visitor holds the button. */
 const BURST_MS = 250;
+/** Most characters of a text that are shown again. */
+const QUOTED = 200;
 
 /** The element's one camera. It shows its picture in the field that has opened it. */
 export class Camera {
-  readonly video = h('video', 'video', { autoplay: true, muted: true, playsInline: true, ariaLabel: 'Camera' });
+  readonly video = h('video', 'video', { autoplay: true, muted: true, playsInline: true });
   #session: AbortController | null = null;
 
   constructor(
+    private readonly wording: Wording<keyof typeof TEACHING>,
     signal: AbortSignal,
     private readonly onError: (error: FedbusError) => void,
   ) {
+    this.video.ariaLabel = wording.text('camera');
     signal.addEventListener('abort', () => this.close());
     document.addEventListener('visibilitychange', () => document.hidden && this.close(), { signal });
   }
@@ -51,12 +58,10 @@ export class Camera {
       } catch {
         if (signal.aborted) return;
         session.abort();
-        this.onError(
-          new FedbusError('camera', 'the camera is not available', 'Allow it for this page, or choose photos.'),
-        );
+        this.onError(new VisitorMistake('camera', this.wording.text('errorCamera')));
       }
     };
-    const node = button('Camera', toggle, 'camera');
+    const node = button(this.wording.text('camera'), toggle, 'camera');
     // Only secure pages may use a camera. A phone offers its own when the visitor chooses photos.
     return Object.assign(node, { ariaPressed: 'false', hidden: !navigator.mediaDevices });
   }
@@ -71,23 +76,12 @@ export class Camera {
       canvas.toBlob((picture) => picture && onPicture(picture), 'image/jpeg');
     };
     closed.addEventListener('abort', release);
-    const node = button('Click or hold to record', take, 'primary');
+    const node = button(this.wording.text('record'), take, 'primary');
     node.onpointerdown = (event) => (release(), event.button || (timer = window.setInterval(take, BURST_MS)));
     node.onpointerup = node.onpointerleave = node.onpointercancel = release;
     node.oncontextmenu = () => false;
     return node;
   }
-}
-
-/** Return a button that asks for pictures. The visitor can also drop them on `area`. */
-export function photoChooser(area: HTMLElement, multiple: boolean, onFiles: (files: File[]) => void): HTMLElement {
-  const input = h('input', '', { type: 'file', accept: 'image/*', multiple, hidden: true });
-  area.append(input);
-  input.onchange = () => (onFiles([...input.files!]), (input.value = ''));
-  area.ondragover = () => (area.part.add('dropping'), false);
-  area.ondragleave = () => area.part.remove('dropping');
-  area.ondrop = (event) => (area.part.remove('dropping'), onFiles([...event.dataTransfer!.files]), false);
-  return button(multiple ? 'Choose photos' : 'Choose a photo', () => input.click(), 'upload');
 }
 
 /** Return the centre of a picture on a canvas, which a Content-Security-Policy cannot block. Null if it is unreadable. */
@@ -99,9 +93,18 @@ export async function thumbnail(picture: Blob, side = THUMBNAIL): Promise<HTMLCa
   return canvas;
 }
 
-export function unreadable([first, ...others]: readonly Blob[]): FedbusError {
-  const more = others.length > 0 ? ` and ${counted(others.length, 'other file')}` : '';
-  return new FedbusError('examples', `this browser cannot read “${(first as File).name}”${more}`, 'Use JPEG or PNG.');
+/** Return a node that shows an example, or null for an unreadable picture. */
+export async function pictureOrText(example: Example, wording: Wording<never>, side?: number): Promise<Node | null> {
+  if (example instanceof Blob) return thumbnail(example, side);
+  const cellText = (cell: unknown): string => wording.name(String(cell ?? '')) || '–';
+  const text = typeof example === 'string' ? example : Object.values(example).map(cellText).join(' · ');
+  const start = [...text].slice(0, QUOTED).join('');
+  return h('span', 'quote', {}, h('bdi', '', {}, start === text ? text : `${start}…`));
+}
+
+export function unreadable([first, ...others]: readonly Blob[], { text }: Wording<'errorPhoto'>): FedbusError {
+  const more = others.length > 0 ? ` (+${others.length})` : '';
+  return new VisitorMistake('examples', text('errorPhoto', { file: (first as File).name + more }));
 }
 
 /** Return the example in a line. Throws FedbusError, which names the line by `where`, if the model cannot take it. */
@@ -109,33 +112,39 @@ export function parseLine(line: string, { input, shape }: About, where: string):
   if (input === 'texts') return line;
   const values = line.split(',').map((value) => Number(value.trim() || NaN));
   if (values.length === shape[0] && values.every(Number.isFinite)) return values;
-  throw new FedbusError('examples', `${where} must have ${counted(shape[0]!, 'number')}`, 'Put commas between them.');
+  const wanted = shape[0] === 1 ? '1 number' : `${shape[0]} numbers with commas between them`;
+  throw new FedbusError('examples', `${where} must have ${wanted}`, 'Correct the line.');
 }
 
-/** Return the field for one example of a model. `onExample` receives a function that returns it, or throws FedbusError. */
-export function exampleField(about: About, onExample: (read: () => Example) => unknown): HTMLElement {
-  const { input, columns } = about;
-  if (input === 'images') {
-    const area = h('div', '');
-    area.appendChild(photoChooser(area, false, ([file]) => file && onExample(() => file))).part.add('primary');
-    return area;
+/** Return the form for a row or a vector. `onRow` receives a function that returns it, or throws FedbusError. */
+export function rowForm(
+  about: About,
+  wording: Wording<keyof typeof FORMS | 'ask'>,
+  onRow: (read: () => Example) => unknown,
+): HTMLElement {
+  const asker = h('button', 'button primary ask', {}, wording.text('ask'));
+  if (about.columns === undefined) {
+    const name = wording.text('numbers');
+    const line = h('textarea', 'field', { rows: 2, placeholder: name, ariaLabel: name, required: true });
+    return form(() => onRow(() => parseLine(line.value, about, 'the example')), line, asker);
   }
-  const name = input === 'texts' ? 'Your text' : 'Numbers with commas';
-  const line = h('textarea', 'field', { rows: 3, placeholder: name, ariaLabel: name, required: true });
-  const cells = columns?.map((column) => ({ ...column, field: cellField(column) }));
-  const read = (): Example =>
-    cells
-      ? Object.fromEntries(cells.map(({ name, field }) => [name, field.value]))
-      : parseLine(line.value, about, 'the example');
-  const fields = cells?.map(({ name, unit, field }) => h('label', '', {}, unit ? `${name} (${unit})` : name, field));
-  const onsubmit = (): boolean => (onExample(read), false);
-  return h('form', 'form', { onsubmit }, ...(fields ?? [line]), h('button', 'button primary', {}, 'Ask the model'));
+  const cells = about.columns.map((column) => ({ ...column, field: cellField(column, wording) }));
+  const read = (): Example => Object.fromEntries(cells.map(({ name, field }) => [name, field.value]));
+  const labels = cells.map(({ name, unit, field }) => {
+    const inUnit = unit && ` (${wording.name(unit)})`;
+    return h('label', '', {}, wording.name(name) + inUnit, field);
+  });
+  return form(() => onRow(read), ...labels, asker);
 }
 
-function cellField({ type, required, choices }: Field): HTMLInputElement | HTMLSelectElement {
+function cellField(
+  { type, required, choices }: Field,
+  wording: Wording<'otherChoice'>,
+): HTMLInputElement | HTMLSelectElement {
   if (type === 'number' || type === 'date') return h('input', 'field', { type, required, step: 'any' });
-  const all = new Set(['', ...choices, ...(type === 'category' ? ['other'] : [])]);
-  return h('select', 'field', { required }, ...[...all].map((choice) => new Option(choice || '–', choice)));
+  const options = [...new Set(['', ...choices])].map((choice) => new Option(wording.name(choice) || '–', choice));
+  if (type === 'category' && !choices.includes('other')) options.push(new Option(wording.text('otherChoice'), 'other'));
+  return h('select', 'field', { required }, ...options);
 }
 
 export const group = (name: string, part: string): HTMLElement =>
@@ -155,12 +164,15 @@ export function classCard(
   name: string,
   input: About['input'],
   camera: Camera,
+  wording: Wording<keyof typeof TEACHING | 'errorPhoto'>,
   onChange: (error?: FedbusError | null) => void,
 ): ClassCard {
-  const node = group(name, 'class');
+  const { text } = wording;
+  const answer = wording.name(name);
+  const node = group(answer, 'class');
   if (input !== 'images') {
-    const placeholder = `One example per line${input === 'vectors' ? ', as numbers with commas' : ''}`;
-    const field = h('textarea', 'field', { rows: 5, placeholder, ariaLabel: `Examples of ${name}` });
+    const placeholder = text(input === 'vectors' ? 'numberLines' : 'textLines');
+    const field = h('textarea', 'field', { rows: 5, placeholder, ariaLabel: text('examplesOf', { answer }) });
     field.oninput = () => onChange(null);
     node.append(field);
     const lines = (): string[] => field.value.split('\n').map((line) => line.trim());
@@ -181,7 +193,7 @@ export function classCard(
         failed.push(file);
         continue;
       }
-      const title = `Remove ${file instanceof File ? file.name : 'this picture'}`;
+      const title = file instanceof File ? text('removeFile', { file: file.name }) : text('removePicture');
       const item = h('button', 'thumbnail', { title }, canvas);
       item.onclick = () => {
         ((item.nextSibling ?? item.previousSibling ?? chooser) as HTMLElement).focus();
@@ -193,16 +205,11 @@ export function classCard(
       list.prepend(item);
       onChange();
     }
-    if (failed.length > 0) onChange(unreadable(failed));
+    if (failed.length > 0) onChange(unreadable(failed, wording));
   };
-  const chooser = photoChooser(node, true, add);
+  const chooser = photoChooser(node, text('choosePhotos'), true, add);
   const preview = h('div', 'preview');
   const opener = camera.button(preview, (closed) => preview.append(camera.shutter((one) => add([one]), closed)));
-  node.append(
-    h('div', 'buttons', {}, chooser, opener),
-    preview,
-    list,
-    h('small', 'drop', {}, 'Or drop pictures here.'),
-  );
+  node.append(h('div', 'buttons', {}, chooser, opener), preview, list, h('small', 'drop', {}, text('drop')));
   return { name, node, examples: () => [...pictures.values()], count: () => pictures.size };
 }

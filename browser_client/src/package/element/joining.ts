@@ -1,31 +1,36 @@
 /** The view that offers the visitor to take part in a run, and then shows the progress. */
 import { Client, type ClientState, type Device, FedbusError, type Offer, type Phase } from '../client';
-import { correcting } from './correcting';
-import { asProblem, button, counted, fill, h, type Host, problemView, say } from './view';
+import { CORRECTING, ERRORS, JOINING } from '../words/english';
+import { policyLink } from './consent_form';
+import { button, fill, h, say } from './dom';
+import type { Host } from './host';
+import { asProblem, problemView, restartAfterOutages } from './problems';
+import { wordingFor } from './word_hints';
 
+const WORDS = { ...CORRECTING, ...ERRORS, ...JOINING };
+type Key = keyof typeof WORDS;
 /** A sentence about the phase, and the labels of the two buttons. */
-type Words = readonly [status: string, main?: string, stop?: string];
+type Keys = readonly [status: Key | null, main?: Key, stop?: Key];
 
 /** Screen readers read each new status, so it stays the same from task to task. */
-const TAKING_PART: Words = ['You are taking part. Keep this page open.', 'Pause', 'Stop'];
-const WORDS: Readonly<Record<Phase, Words>> = {
-  idle: ['You have stopped. Your device does not train.', 'Take part again'],
-  asking: ['Asking the server…'],
-  declined: ['You do not take part. Your device does not train.', 'Show the offer again'],
+const TAKING_PART: Keys = ['takingPart', 'pause', 'stop'];
+const KEYS: Readonly<Record<Phase, Keys>> = {
+  idle: ['stopped', 'takePartAgain'],
+  asking: ['askingServer'],
+  declined: ['declined', 'showOffer'],
   connecting: TAKING_PART,
   waiting: TAKING_PART,
   training: TAKING_PART,
-  paused: ['Paused. Your device takes no new work.', 'Continue', 'Stop'],
-  finished: ['The training is over. Your device does not train.'],
-  failed: ['', 'Try again'],
+  paused: ['paused', 'continue', 'stop'],
+  finished: ['finished'],
+  failed: [null, 'retry'],
 };
 
-/** A gateway serves the script under this name. A bundler gives it another. */
-const OWN_GATEWAY = /^(https?:.+\/)client-element\.js($|\?)/.exec(import.meta.url)?.[1];
-
-export function joining(host: Host<ClientState>): void {
-  const { box, attribute, report, signal } = host;
-  const [gateway = OWN_GATEWAY, token = ''] = [attribute('gateway'), attribute('token')];
+/** Show the view. It ends and calls `onVisitors` if the run turns out to have visitors. */
+export function joining(host: Host<ClientState>, onVisitors: () => void): void {
+  const { box, gateway, attribute, report, signal } = host;
+  const { text } = wordingFor(host, WORDS);
+  const token = attribute('token') ?? '';
   /** Answers the offer while it is shown. */
   let answer: ((agrees: boolean) => void) | null = null;
   let hasAgreed = false;
@@ -34,19 +39,22 @@ export function joining(host: Host<ClientState>): void {
   /** An error in the attributes, with which the client does not start. */
   let mistake: FedbusError | null = null;
 
-  let consent = async ({ text, downloads, sends, unprotected }: Offer): Promise<boolean> => {
+  const consent = async ({ text: whole, downloads, sends, unprotected }: Offer): Promise<boolean> => {
+    const lines = (key: Key, items: readonly string[]): string[] => text(key, { text: items.join('\n') }).split('\n');
+    const summary = text('offer', { text: whole.replace(downloads, '') });
     offer.replaceChildren(
-      h('p', 'text', {}, text.replace(downloads, '')),
-      h('small', 'text', {}, downloads),
-      ...folded('What this page sends', sends),
-      ...folded('What is not protected', unprotected),
+      h('p', 'text', {}, summary, ' ', ...policyLink(host, text('policy'))),
+      h('small', 'text', {}, text('offerDownloads', { text: downloads })),
+      ...folded(text('offerSendsTitle'), lines('offerSends', sends)),
+      ...folded(text('offerRisksTitle'), lines('offerRisks', unprotected)),
     );
     hasAgreed = await new Promise<boolean>((resolve) => ((answer = resolve), render()));
     answer = null;
     return hasAgreed;
   };
   const options = { token, device: (attribute('device') ?? 'auto') as Device };
-  const client = new Client(gateway ?? '', { ...options, consent: (asked) => consent(asked) });
+  const client = new Client(gateway ?? '', { ...options, consent });
+  restartAfterOutages(client, signal);
 
   const start = (): void => {
     try {
@@ -59,7 +67,7 @@ export function joining(host: Host<ClientState>): void {
   };
   const proceed = (): void => {
     if (answer) return answer(true);
-    isPausing = main.textContent === 'Pause';
+    isPausing = keysFor(client.state.phase) === TAKING_PART;
     if (isPausing) client.pause();
     else start();
     render();
@@ -72,42 +80,48 @@ export function joining(host: Host<ClientState>): void {
 
   const offer = h('div', 'offer');
   const status = h('p', 'status', { role: 'status' });
-  const progress = h('progress', 'progress', { ariaLabel: 'Progress of the current task' });
+  const progress = h('progress', 'progress', { ariaLabel: text('progress') });
   const figures = h('small', 'figures');
   const main = button('', proceed, 'primary');
   const stop = button('', refuse);
-  const [problem, showProblem] = problemView();
-  const title = h('strong', 'title', {}, 'Help to train a model');
-  box.append(title, offer, status, progress, figures, problem, h('div', 'buttons', {}, main, stop));
+  const [problem, showProblem] = problemView(host);
+  const title = h('strong', 'title', {}, text('title'));
+  const fallback = h('slot', '');
+  box.part.remove('visitor');
+  box.hidden = false;
+  box.replaceChildren(title, offer, status, progress, figures, problem, fallback, h('div', 'buttons', {}, main, stop));
 
-  function wordsFor(phase: Phase): Words {
-    if (mistake) return [''];
-    if (answer) return ['', 'Take part', 'No, thanks'];
-    if (phase === 'waiting' && !hasAgreed) return ['The training has not begun. You will be asked when it does.'];
-    return WORDS[isPausing && phase === 'training' ? 'paused' : phase];
+  function keysFor(phase: Phase): Keys {
+    if (mistake) return [null];
+    if (answer) return [null, 'takePart', 'decline'];
+    if (phase === 'waiting' && !hasAgreed) return ['notBegun'];
+    return KEYS[isPausing && phase === 'training' ? 'paused' : phase];
   }
 
   function render(): void {
     if (client.state.visitor !== null) {
       unsubscribe();
-      consent = correcting(host, client, gateway!, options);
-      return;
+      client.stop();
+      return onVisitors();
     }
     const state: ClientState = mistake ? { ...client.state, phase: 'failed', error: mistake } : client.state;
     const { phase, round, share, updates, error } = state;
-    const words = wordsFor(phase);
-    [status, main, stop].forEach((node, at) => say(node, words[at]));
+    const keys = keysFor(phase);
+    [status, main, stop].forEach((node, at) => say(node, keys[at] ? text(keys[at]) : ''));
+    fallback.hidden = phase !== 'failed';
     offer.hidden = !answer;
-    progress.hidden = !words[2] || !hasAgreed || !!answer;
+    progress.hidden = !keys[2] || !hasAgreed || !!answer;
     fill(progress, phase === 'training' ? share || null : phase === 'connecting' ? null : 0);
-    const activities: Partial<Record<Phase, string>> = {
-      connecting: 'Connecting',
-      waiting: 'Waiting for work',
-      training: `${isPausing ? 'Finishing its work' : 'Training'}${round === null ? '' : ` in round ${round}`}`,
+    const activities: Partial<Record<Phase, Key>> = {
+      connecting: 'connecting',
+      waiting: 'waitingForWork',
+      training: isPausing ? 'finishing' : 'trainingRound',
     };
-    const sent = updates > 0 && `${counted(updates, 'update')} contributed`;
-    say(figures, [!progress.hidden && activities[phase], sent].filter(Boolean).join(' · '));
-    showProblem(error, ...(error?.code === 'mixed_content' ? [linkTo(gateway!, token)] : []));
+    const activity = !progress.hidden && activities[phase];
+    const doing = activity && text(activity, { count: round ?? '…' });
+    const sent = updates > 0 && text('contributed', { count: updates });
+    say(figures, [doing, sent].filter(Boolean).join(' · '));
+    showProblem(error, ...(error?.code === 'mixed_content' ? [linkTo(gateway!, token, text('ownPage'))] : []));
     report(state);
   }
 
@@ -119,13 +133,13 @@ export function joining(host: Host<ClientState>): void {
 
 function folded(summary: string, items: readonly string[]): Node[] {
   const list = h('ul', '', {}, ...items.map((item) => h('li', '', {}, item)));
-  return items.length > 0 ? [h('details', 'details', {}, h('summary', '', {}, summary), list)] : [];
+  return items.some(Boolean) ? [h('details', 'details', {}, h('summary', '', {}, summary), list)] : [];
 }
 
 /** Return a link to the page on which the gateway itself lets a visitor train. */
-function linkTo(gateway: string, token: string): Node {
+function linkTo(gateway: string, token: string, label: string): Node {
   const url = new URL(gateway);
   url.protocol = 'http';
   url.hash = `/train?${new URLSearchParams(token && { token })}`;
-  return h('a', 'link', { href: url.href, target: '_blank' }, 'Take part on the server’s own page');
+  return h('a', 'link', { href: url.href, target: '_blank' }, label);
 }

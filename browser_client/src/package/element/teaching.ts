@@ -1,8 +1,13 @@
 /** The view in which a visitor gives examples of each class, trains a model on them, tests it and saves it. */
-import { type About, type Device, type Example, FedbusError, Model, type Prediction } from '../client';
-import { Camera, classCard, type ClassCard, group, parseLine, thumbnail, unreadable, photoChooser } from './inputs';
+import { type About, type Device, type Example, type FedbusError, Model, type Prediction } from '../client';
+import { CORRECTING, ERRORS, FORMS, FRONT, TEACHING } from '../words/english';
+import { button, fill, h, photoChooser, say } from './dom';
+import type { Host } from './host';
+import { Camera, classCard, type ClassCard, group, parseLine, thumbnail, unreadable } from './inputs';
+import { asProblem, problemView, VisitorMistake } from './problems';
 import type { ModelState } from './state';
-import { asProblem, bar, button, fill, h, type Host, problemView, say } from './view';
+import { answerOf, bar } from './verdict';
+import { wordingFor } from './word_hints';
 
 /** With more classes than these, a model needs the attribute `classes` to learn. It can still be tested. */
 const MAX_OWN_CLASSES = 10;
@@ -30,7 +35,10 @@ async function outlineOf(address: string, signal: AbortSignal): Promise<Outline 
   }
 }
 
-export function teaching({ box, attribute, report, signal }: Host<ModelState>): void {
+export function teaching(host: Host<ModelState>): void {
+  const { box, attribute, report, signal } = host;
+  const wording = wordingFor(host, { ...FRONT, ...CORRECTING, ...FORMS, ...ERRORS, ...TEACHING });
+  const { text } = wording;
   const address = attribute('model') ?? '';
   const named = attribute('classes')
     ?.split(/\s*,\s*/)
@@ -52,30 +60,31 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
     // On a phone, the message may be far from the button that the visitor has pressed.
     problem.scrollIntoView({ block: 'nearest' });
   };
-  const camera = new Camera(signal, fail);
+  const camera = new Camera(wording, signal, fail);
   const status = h('p', 'status', { role: 'status' });
-  const progress = h('progress', 'progress', { ariaLabel: 'Progress' });
+  const progress = h('progress', 'progress', { ariaLabel: text('progress') });
   const figures = h('small', 'figures');
   const proceed = (): unknown =>
     training ? (training.abort(), set({})) : (cards?.length ? train() : load()).catch(fail);
   const main = button('', proceed, 'primary');
-  const saver = button('Save the model', () => save().catch(fail));
+  const saver = button(text('save'), () => save().catch(fail));
   const bars = h('div', 'predictions');
-  const [problem, showProblem] = problemView();
-  const title = h('strong', 'title', {}, 'Teach a model');
+  const [problem, showProblem] = problemView(host);
+  const title = h('strong', 'title', {}, text('title'));
   box.append(title, h('div', 'buttons', {}, main, saver), status, progress, figures, problem);
 
   function set(changes: Partial<ModelState>): void {
     const examples = Object.fromEntries((cards ?? []).map((card) => [card.name, card.count()]));
     state = Object.freeze({ ...state, ...changes, examples });
     const { phase, share, loss, error } = state;
-    for (const { node, name } of cards ?? []) (node.firstChild as HTMLElement).dataset.count = `${examples[name]}`;
+    for (const { node, name } of cards ?? [])
+      (node.firstChild as HTMLElement).dataset.count = wording.number(examples[name]!);
 
-    const result = isStale ? 'The examples have changed. Train again to use them.' : 'Trained. Now test the model.';
-    const sentences: Record<string, string> = { loading: 'Loading the model…', training: 'Training…', trained: result };
-    say(status, training?.signal.aborted ? 'Cancelling…' : sentences[phase]);
-    say(main, training ? 'Cancel' : cards?.length ? 'Train' : cards ? '' : 'Load the model');
-    say(figures, loss === null ? '' : `Loss ${loss.toFixed(3)} (lower is better)`);
+    const result = isStale ? text('changed') : text('trained');
+    const sentences: Record<string, string> = { loading: text('loading'), training: text('training'), trained: result };
+    say(status, training?.signal.aborted ? text('cancelling') : sentences[phase]);
+    say(main, training ? text('cancel') : cards?.length ? text('train') : cards ? '' : text('load'));
+    say(figures, loss === null ? '' : text('loss', { value: wording.number(loss, { minimumFractionDigits: 3 }) }));
     progress.hidden = phase !== 'loading' && phase !== 'training';
     // The download of the engine, and the work before the first step, report no progress.
     fill(progress, share % 1 || null);
@@ -117,7 +126,7 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
 
   async function train(): Promise<void> {
     const lacking = cards!.filter((card) => card.count() > 0).length < 2;
-    if (lacking) throw new FedbusError('examples', 'the model needs examples of at least two classes', 'Add some.');
+    if (lacking) throw new VisitorMistake('examples', text('errorClasses'));
     camera.close();
     const cancelled = (training = new AbortController()).signal;
     set({ error: null });
@@ -159,9 +168,13 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
     const [predictions = []] = await model.predict([example(model.about)]);
     // Bars that keep their places are easier to follow.
     const place = ({ label }: Prediction): number => cards!.findIndex(({ name }) => name === label);
-    const rows = [...predictions].sort((a, b) => place(a) - place(b)).map((one) => bar(one, one === predictions[0]));
+    const rowOf = (one: Prediction): Node =>
+      one.value === undefined
+        ? bar(one, one === predictions[0], wording)
+        : h('strong', 'value', {}, text('estimate', { value: answerOf(one, wording) }));
+    const rows = [...predictions].sort((a, b) => place(a) - place(b)).map(rowOf);
     const isNew = named && state.phase !== 'trained';
-    bars.replaceChildren(...rows, isNew ? h('small', '', {}, 'The model has not learned from your examples yet.') : '');
+    bars.replaceChildren(...rows, isNew ? h('small', '', {}, text('untrained')) : '');
     set({ predictions });
   }
 
@@ -173,28 +186,28 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
   }
 
   function testCard(input: About['input']): HTMLElement {
-    const node = group('Test', 'test');
+    const node = group(text('test'), 'test');
     const testOnce = (example: (about: About) => Example): void => {
       node.ariaLive = 'polite';
       set({ error: null });
       test((tested = example)).catch(fail);
     };
     if (input !== 'images') {
-      const placeholder = input === 'texts' ? 'A text' : 'Numbers with commas';
-      const field = h('input', 'field', { placeholder, ariaLabel: 'Example to test', required: true });
+      const placeholder = input === 'texts' ? text('yourText') : text('numbers');
+      const field = h('input', 'field', { placeholder, ariaLabel: text('testExample'), required: true });
       const onsubmit = (): boolean => {
         const line = field.value;
         testOnce((about) => parseLine(line, about, 'the example'));
         return false;
       };
-      node.append(h('form', 'buttons', { onsubmit }, field, h('button', 'button', {}, 'Test')), bars);
+      node.append(h('form', 'buttons', { onsubmit }, field, h('button', 'button', {}, text('test'))), bars);
       return node;
     }
     const preview = h('div', 'preview');
     const testFile = async ([file]: File[]): Promise<void> => {
       if (!file) return;
       const canvas = await thumbnail(file);
-      if (!canvas) return fail(unreadable([file]));
+      if (!canvas) return fail(unreadable([file], wording));
       camera.close();
       preview.replaceChildren(canvas);
       testOnce(() => file);
@@ -207,7 +220,13 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
         await new Promise((resolve) => setTimeout(resolve, LIVE_MS));
       }
     };
-    const buttons = h('div', 'buttons', {}, photoChooser(node, false, testFile), camera.button(preview, testLive));
+    const buttons = h(
+      'div',
+      'buttons',
+      {},
+      photoChooser(node, text('choosePhoto'), false, testFile),
+      camera.button(preview, testLive),
+    );
     node.append(buttons, h('div', 'result', {}, preview, bars));
     return node;
   }
@@ -215,9 +234,9 @@ export function teaching({ box, attribute, report, signal }: Host<ModelState>): 
   function build({ input, classes }: Outline): void {
     if (cards) return;
     const names = named ?? (classes.length > MAX_OWN_CLASSES ? [] : classes);
-    cards = names.map((name) => classCard(name, input, camera, onExamples));
-    const invitation = h('p', 'text', {}, 'Give 10 or more examples of each class. They stay on your device.');
-    if (names.length === 0) say(title, 'Test a model');
+    cards = names.map((name) => classCard(name, input, camera, wording, onExamples));
+    const invitation = h('p', 'text', {}, text('question'));
+    if (names.length === 0) say(title, text('testTitle'));
     else title.after(invitation, h('div', 'classes', {}, ...cards.map(({ node }) => node)));
     box.append(testCard(input));
   }

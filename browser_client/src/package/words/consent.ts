@@ -19,7 +19,10 @@ export interface Consent {
 /** Return the consent. `owner` is the name by which visitors know who gets their answers. */
 export function consentOf(facts: ConsentFacts, owner: string, wording: Wording<Key>): Consent {
   const values = { owner, ...valuesOf(facts, wording) };
-  const text = (key: Key): string => wording.text(key, values);
+  const text = (key: Key): string => {
+    // A translation can spell out the noun, and then needs no word for it.
+    return wording.text(key, values).replaceAll('{examples}', () => wording.text(facts.examples));
+  };
   const sent: Key[] = [
     facts.hasClassSums ? 'sendsSums' : 'sendsChange',
     facts.masks ? 'sendsEncrypted' : 'sendsCounts',
@@ -44,8 +47,10 @@ function summaryOf({ hasClassSums, masks }: ConsentFacts): Key {
 
 function risksOf({ hasClassSums, masks }: ConsentFacts): Key[] {
   if (masks === null) return [hasClassSums ? 'riskSums' : 'riskChange', 'riskOthers'];
-  if (masks.helpers.length === 0) return ['riskKeys', 'riskTiming', 'roundLimit'];
-  return ['riskHelpers', riskOfTotals(masks.epsilon), 'riskTiming', 'roundLimit'];
+  // Class sums have no noise, and so no budget that would limit the rounds.
+  const limit: Key[] = hasClassSums ? [] : ['roundLimit'];
+  if (masks.helpers.length === 0) return ['riskKeys', 'riskTiming', ...limit];
+  return ['riskHelpers', riskOfTotals(masks.epsilon), 'riskTiming', ...limit];
 }
 
 function riskOfTotals(epsilon: number | null): Key {
@@ -53,8 +58,8 @@ function riskOfTotals(epsilon: number | null): Key {
   return epsilon <= LARGEST_USEFUL_EPSILON ? 'noise' : 'weakNoise';
 }
 
-function valuesOf({ examples, server, masks }: ConsentFacts, wording: Wording<Key>): Values {
-  const common = { examples: wording.text(examples), server, uses: VISITOR_ROUNDS };
+function valuesOf({ server, masks }: ConsentFacts, wording: Wording<Key>): Values {
+  const common = { server, uses: VISITOR_ROUNDS };
   if (masks === null) return common;
   return {
     ...common,

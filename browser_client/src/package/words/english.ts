@@ -81,10 +81,10 @@ export const CONSENT = {
   photos: 'photos',
   entries: 'entries',
   consentSums:
-    'Your device sends {owner} each answer once, with numbers that describe your {examples}, and technical data. ' +
+    'Your device sends {owner} your answers, numbers that describe your {examples}, and technical data. ' +
     'Your {examples} can be reconstructed from these numbers, and perhaps from the public model. So use nothing private.',
   sendsTo: 'Your device sends to {server}:',
-  sendsSums: 'your answers, and numbers that the model computes from your {examples}',
+  sendsSums: 'your answers, and numbers that the model computes from your {examples}; each answer counts once',
   sendsCounts: 'how many {examples} you gave, and how many of them the model got wrong',
   sendsName: 'a random name for this browser, your network address and your type of browser',
   sendsDevice: 'how your device computes and how fast, when it does, and any failure',
@@ -111,8 +111,9 @@ export const CONSENT_TO_TRAIN = {
 /** What differs in a protected run. */
 export const CONSENT_WITH_MASKS = {
   consentMasked:
-    'Your device sends {owner} technical data and each answer once, encrypted, for totals of at least {visitors} ' +
-    'visitors. Totals and the public model name nobody, but can still reveal your {examples}. So use nothing private.',
+    'Your device sends {owner} technical data and, encrypted, your answers with numbers that describe your ' +
+'{examples}. Only totals of at least {visitors} visitors are opened. They name nobody, but can still reveal ' +
+'your {examples}. So use nothing private.',
   consentNoise:
     'Your device sends {owner} technical data and, encrypted, what the model learns from your {examples} and ' +
     'answers. That is blurred in totals of at least {visitors} visitors, but may still reveal something. ' +
@@ -127,13 +128,14 @@ export const CONSENT_WITH_MASKS = {
     'visitors are real.',
   riskAlone:
     'No noise is added, and each possible answer has its own total. If nobody else in a round gives your answer, ' +
-    'your {examples} can be reconstructed from that total. It does not show who sent them, but their content might.',
+    'your {examples} can be reconstructed from that total, and perhaps from the public model. The total does ' +
+'not show who sent them, but their content might.',
   noise: 'Random noise limits what totals reveal about you (ε = {epsilon}, δ = {delta}). A smaller ε is more private.',
   weakNoise:
     'The random noise is too weak for a formal promise (ε = {epsilon}, δ = {delta}). Totals may reveal your {examples}.',
   riskTiming:
-    'Other visitors get each new model, and see under an alias how, when and how long your device computed. ' +
-    'That can show how many {examples} you gave or corrected.',
+    'Other visitors get each new model. They and the server see under an alias how, when and how long your device ' +
+    'computed. That can show how many {examples} you gave or corrected.',
   roundLimit: 'This browser takes part in at most {rounds} of the rounds. Deleting does not reset that.',
 };
 

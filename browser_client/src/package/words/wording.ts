@@ -13,12 +13,8 @@ export class Wording<Key extends string> {
     private readonly english: Readonly<Record<Key, Phrase>>,
     readonly own: Words = {},
     readonly language = 'en',
+    private readonly onEnglish?: (key: string) => void,
   ) {}
-
-  /** Return the wording of another view for the same owner. */
-  of<Other extends string>(english: Readonly<Record<Other, Phrase>>): Wording<Other> {
-    return new Wording(english, this.own, this.language);
-  }
 
   /** Return a phrase with its placeholders filled. The value `count` selects among plural forms. */
   readonly text = (key: Key, values: Values = {}): string =>
@@ -45,6 +41,7 @@ export class Wording<Key extends string> {
 
   #form(key: Key, count: number): string {
     const own = this.own[key] as Phrase | undefined;
+    if (own === undefined) this.onEnglish?.(key);
     const phrase = own ?? this.english[key];
     if (typeof phrase === 'string') return phrase;
     const rules = new Intl.PluralRules(own ? this.language : 'en');

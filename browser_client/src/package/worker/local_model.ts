@@ -44,8 +44,10 @@ export class LocalModel {
   }
 
   #describe(about = this.#about): void {
-    const run = this.#model?.run;
-    this.page.describe((this.#about = { ...about, ...(run && { round: run.shared.round }) }));
+    const shared = this.#model?.run?.shared;
+    const answers = shared?.answers ?? null;
+    this.#about = { ...about, ...(shared && { round: shared.round }), ...(answers !== null && { answers }) };
+    this.page.describe(this.#about);
   }
 
   async update(shared: SharedModel): Promise<boolean> {

@@ -1,0 +1,62 @@
+/** Lists the answers that the browser keeps, and says of each whether it has arrived. */
+import type { KeptExample } from '../api';
+import type { CORRECTING } from '../words/english';
+import type { Wording } from '../words/wording';
+import { button, h, say } from './dom';
+import { pictureOrText } from './inputs';
+
+interface Actions {
+  open(example: KeptExample): unknown;
+  /** Delete one example, or all. */
+  forget(id?: string): unknown;
+}
+
+export class KeptList {
+  readonly node = h('div', 'kept', { hidden: true });
+  readonly #list = h('div', 'examples');
+  /** Rows stay in the page, so that they keep the focus and their pictures. */
+  readonly #rows = new Map<string, HTMLElement>();
+
+  constructor(
+    private readonly wording: Wording<keyof typeof CORRECTING>,
+    private readonly actions: Actions,
+  ) {
+    const title = h('strong', '', {}, wording.text('kept'));
+    const remover = button(wording.text('deleteAll'), () => actions.forget(), 'quiet');
+    this.node.append(h('div', 'heading', {}, title, remover), this.#list);
+  }
+
+  show(examples: readonly KeptExample[]): void {
+    this.node.hidden = examples.length === 0;
+    const wanted = new Map(examples.map((one) => [one.id + one.label, one]));
+    for (const [key, row] of this.#rows) {
+      if (wanted.has(key)) continue;
+      row.remove();
+      this.#rows.delete(key);
+    }
+    for (const [key, one] of wanted) {
+      const row = this.#rows.get(key) ?? this.#addRow(one);
+      this.#rows.set(key, row);
+      row.part.toggle('arrived', one.counted);
+      say(row.querySelector('small')!, this.wording.text(one.counted ? 'sent' : 'notSent'));
+    }
+  }
+
+  #addRow(one: KeptExample): HTMLElement {
+    const { wording, actions } = this;
+    const answer = wording.name(one.label);
+    const caption = h('span', 'caption', {}, h('strong', '', {}, answer), h('small', ''));
+    const opener = h(
+      'button',
+      'opener',
+      { title: wording.text('askAgain'), onclick: () => actions.open(one) },
+      caption,
+    );
+    void pictureOrText(one.example, wording).then((node) => node && opener.prepend(node));
+    const remover = button(wording.text('delete'), () => actions.forget(one.id), 'quiet');
+    remover.ariaLabel = wording.text('deleteOne', { answer });
+    const row = h('div', 'example', {}, opener, remover);
+    this.#list.prepend(row);
+    return row;
+  }
+}

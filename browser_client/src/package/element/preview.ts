@@ -1,0 +1,79 @@
+/**
+ * Finds out what the element shows before anybody uses it, with three small requests. It only tells an outage from other
+ * failures. A `Client` explains those, but needs more code than an unused page may load.
+ */
+import { inStore, resultOf } from '../../objects/database';
+import type { About } from '../api';
+import { FedbusError } from '../errors';
+import type { RunLine } from '../offer';
+import { onlyOf } from '../only_run';
+import type { Ledger } from '../visitor/kept';
+
+const TIMEOUT_MS = 15_000;
+/** Where visitor/kept.ts keeps its ledgers. */
+const DATABASE = 'fedbus-visitor';
+const STORE = 'kept';
+
+/** The response to `GET /runs/RUN/preview`. */
+interface RunPreview {
+  readonly input: About['input'];
+  readonly bytes: number;
+  readonly gpu_bytes: number;
+}
+
+/** A run with visitors. Gateways of earlier versions tell neither `input` nor `bytes`. */
+export interface Preview {
+  readonly input: About['input'] | undefined;
+  readonly bytes: number | undefined;
+  /** True if this browser keeps answers for the run. */
+  readonly hasAnswers: boolean;
+}
+
+/** Return the JSON at an address, or null if the server refuses. Throws FedbusError if it does not answer. */
+async function read<T>(url: string, token?: string): Promise<T | null> {
+  const headers = token ? { Authorization: `Bearer ${encodeURI(token)}` } : {};
+  const response = await fetch(url, { headers, signal: AbortSignal.timeout(TIMEOUT_MS) }).catch(() => null);
+  if (response === null || response.status >= 500) throw await silenceOf(url);
+  return response.ok ? response.json().catch(() => null) : null;
+}
+
+async function silenceOf(url: string): Promise<FedbusError> {
+  const name = 'local-network-access' as PermissionName;
+  const permission = await navigator.permissions?.query({ name }).catch(() => null);
+  // A page without HTTPS never has the permission, and its visitors cannot give it.
+  const isDenied = isSecureContext && permission?.state === 'denied';
+  return new FedbusError(isDenied ? 'local_network' : 'unreachable', `no gateway answers at ${url}`);
+}
+
+/** Return whether a gateway accepts this page. Throws FedbusError if it does not answer. */
+export async function isAccepted(gateway: string): Promise<boolean> {
+  const info = await read<{ origin_allowed?: boolean }>(`${gateway}client.json`);
+  return info?.origin_allowed === true;
+}
+
+/** Return null unless the token opens a run with visitors. Throws FedbusError if the gateway does not answer. */
+export async function previewOf(gateway: string, token?: string, device?: string): Promise<Preview | null> {
+  // Whatever answers at a wrong address does not get the token.
+  if (!(await isAccepted(gateway))) return null;
+  const line = onlyOf((await read<RunLine[]>(`${gateway}runs`, token)) ?? []);
+  if (!line?.has_visitors) return null;
+  const [preview, hasAnswers, usesGpu] = await Promise.all([
+    read<RunPreview>(`${gateway}runs/${line.run}/preview`, token).catch(() => null),
+    keepsAnswers(gateway, line).catch(() => false),
+    device !== 'wasm' && hasGpu().catch(() => false),
+  ]);
+  return { input: preview?.input, bytes: usesGpu ? preview?.gpu_bytes : preview?.bytes, hasAnswers };
+}
+
+async function hasGpu(): Promise<boolean> {
+  const adapter = await navigator.gpu.requestAdapter({ powerPreference: 'low-power' });
+  return adapter !== null && !adapter.info.isFallbackAdapter;
+}
+
+async function keepsAnswers(gateway: string, { run, started_at }: RunLine): Promise<boolean> {
+  // Opening the database would create it, and an unused page stores nothing.
+  const databases = await indexedDB.databases();
+  if (!databases.some(({ name }) => name === DATABASE)) return false;
+  const ledger = await inStore(DATABASE, STORE, (store) => resultOf<Ledger | undefined>(store.get(gateway + run)));
+  return ledger?.runStart === started_at && ledger.entries.length > 0;
+}

@@ -1,0 +1,69 @@
+/** Shows visitors what an error means for them. What the page's owner can do about it goes to the console. */
+import { type Client, FedbusError } from '../client';
+import { ERRORS, FRONT } from '../words/english';
+import { h } from './dom';
+import { type Host, tellOwner } from './host';
+import { isOutage, pauseAfter } from './outage';
+import { wordingFor } from './word_hints';
+
+const WORDS = { ...FRONT, ...ERRORS };
+/** The sentence for an error, by a pattern for its code. */
+const MEANINGS: readonly (readonly [RegExp, keyof typeof WORDS])[] = [
+  [/unreachable|^status_5/, 'errorServer'],
+  [/^(examples|labels)$/, 'errorExample'],
+  [/^storage$/, 'errorStorage'],
+  [/^local_network$/, 'localNetwork'],
+  [/^files$/, 'reload'],
+  [/^(no_run|run_refused)$/, 'errorClosed'],
+  [/^(engine_unavailable|model_too_large|platform)$/, 'errorDevice'],
+  [
+    /^(token|role|options|origin_refused|host|version|mixed_content|content_policy|model_invalid|object_)/,
+    'errorSetup',
+  ],
+];
+
+/** An error that the visitor can correct. Its `sentence` is in the page's words already. */
+export class VisitorMistake extends FedbusError {
+  constructor(
+    code: string,
+    readonly sentence: string,
+  ) {
+    super(code, sentence, '');
+  }
+}
+
+export const asProblem = (error: unknown): FedbusError =>
+  error instanceof FedbusError ? error : new FedbusError('training', String(error));
+
+/** Return a node for errors, and the function that fills it. */
+export function problemView(host: Host<never>): [HTMLElement, (error: FedbusError | null, ...more: Node[]) => void] {
+  const { text } = wordingFor(host, WORDS);
+  const node = h('div', 'error', { role: 'alert' });
+  let shown: FedbusError | null = null;
+  const show = (error: FedbusError | null, ...more: Node[]): void => {
+    if (error === shown) return;
+    shown = error;
+    if (error === null) return node.replaceChildren();
+    if (error instanceof VisitorMistake) return node.replaceChildren(error.sentence);
+    const { code, message, hint } = error;
+    const meaning = MEANINGS.find(([codes]) => codes.test(code))?.[1] ?? 'errorOther';
+    node.replaceChildren(text(meaning, { message }), ...more);
+    tellOwner(`${message} ${hint} [${code}]`);
+  };
+  return [node, show];
+}
+
+/** Start a client again whenever it has failed because the server is down. */
+export function restartAfterOutages(client: Client, signal: AbortSignal): void {
+  const isDown = (): boolean => client.state.phase === 'failed' && isOutage(client.state.error);
+  let failures = 0;
+  let isPausing = false;
+  client.subscribe(async () => {
+    if (isPausing || !isDown()) return;
+    isPausing = true;
+    await pauseAfter(failures);
+    failures += 1;
+    isPausing = false;
+    if (isDown() && !signal.aborted) client.start();
+  });
+}

@@ -1,0 +1,124 @@
+/** One example on the screen: what the model says about it, and the visitor's own answer. */
+import type { About, Example, Prediction } from '../api';
+import type { CORRECTING, FORMS } from '../words/english';
+import type { Wording } from '../words/wording';
+import { button, form, h } from './dom';
+import { answerOf, verdict } from './verdict';
+
+/** Most classes that the visitor sees as buttons. With more, a field searches them. */
+export const MAX_CHOICES = 12;
+
+export type Label = string | number;
+
+interface Teacher {
+  /** Return whether the run takes answers. */
+  isOpen(): boolean;
+  /** Give the answer to the run. Return whether the browser has kept it. */
+  teach(example: Example, label: Label): Promise<boolean>;
+}
+
+export class Question {
+  readonly subject = h('div', 'subject');
+  readonly result = h('div', 'verdict', { ariaLive: 'polite' });
+  readonly step = h('div', 'step', { tabIndex: -1 });
+  #predictions: readonly Prediction[] = [];
+  #classes: readonly string[] = [];
+  /** What the first model said, and its round. */
+  #first: { readonly answer: string; readonly round: number | undefined } | undefined;
+  #isAnswering = false;
+
+  /** `label` is the visitor's answer, if they have given one. */
+  constructor(
+    private readonly wording: Wording<keyof typeof CORRECTING | keyof typeof FORMS>,
+    private readonly teacher: Teacher,
+    readonly example: Example,
+    private label?: Label,
+  ) {
+    this.result.append(h('progress', 'progress', { ariaLabel: wording.text('working') }));
+  }
+
+  /** Show the predictions of the first model, or of a later one. */
+  show(predictions: readonly Prediction[], about: About): void {
+    this.#predictions = predictions;
+    this.#classes = about.classes;
+    this.#first ??= { answer: answerOf(predictions[0]!, this.wording), round: about.round };
+    const isFirstModel = about.round === this.#first.round;
+    const before = isFirstModel ? undefined : this.#first.answer;
+    this.result.replaceChildren(...verdict(predictions, about, before, this.wording));
+    // A new model must not interrupt a visitor who is answering.
+    if (!this.#isAnswering) this.step.replaceChildren(...this.#firstStep());
+  }
+
+  /** Show the next step. It takes the focus, because the pressed button disappears. */
+  #go(nodes: Node[]): void {
+    this.step.replaceChildren(...nodes);
+    this.step.focus();
+  }
+
+  #firstStep(): Node[] {
+    const { text } = this.wording;
+    if (this.label !== undefined) return [this.#ownAnswer(this.label)];
+    if (!this.teacher.isOpen()) return [];
+    const best = this.#predictions[0]!;
+    if (best.value !== undefined) return [this.#numberField()];
+    const right = button(text('right'), () => this.#teach(best.label), 'right');
+    const wrong = button(text('wrong'), () => this.#go(this.#classField()), 'wrong');
+    return [h('strong', '', {}, text('isRight')), h('div', 'buttons', {}, right, wrong)];
+  }
+
+  #ownAnswer(label: Label): Node {
+    return h('p', 'text', {}, this.wording.text('yourAnswer', { answer: this.wording.name(label) }));
+  }
+
+  async #teach(label: Label): Promise<void> {
+    this.#isAnswering = true;
+    this.#go([this.#ownAnswer(label), h('progress', 'progress', { ariaLabel: this.wording.text('working') })]);
+    if (await this.teacher.teach(this.example, label)) this.label = label;
+    this.#isAnswering = false;
+    this.step.replaceChildren(...this.#firstStep());
+    // The consent had the focus. A visitor who is typing the next example keeps it.
+    if (document.activeElement === document.body) this.step.focus({ preventScroll: true });
+  }
+
+  #numberField(): Node {
+    const { text } = this.wording;
+    this.#isAnswering = true;
+    const field = h('input', 'field', { type: 'number', step: 'any', required: true });
+    const label = h('label', '', {}, text('rightValue'), field);
+    return form(() => this.#teach(field.valueAsNumber), label, h('button', 'button primary', {}, text('teach')));
+  }
+
+  /** Return a button for each of the next likely classes, and a search if the model has more. */
+  #classField(): Node[] {
+    const { text } = this.wording;
+    this.#isAnswering = true;
+    const likely = this.#predictions.slice(1).map(({ label }) => label);
+    const choices = h('div', 'buttons choices', { role: 'group', ariaLabel: text('whatIsRight') });
+    const offer = (labels: readonly string[]): void => {
+      choices.replaceChildren(...labels.slice(0, MAX_CHOICES).map((label) => this.#choice(label)));
+      if (labels.length === 0) choices.append(h('small', '', {}, text('noMatch')));
+    };
+    offer(likely);
+    const title = h('strong', '', {}, text('whatIsRight'));
+    if (this.#classes.length <= MAX_CHOICES) return [title, choices];
+    const placeholder = text('search', { count: this.#classes.length });
+    const field = h('input', 'field', { type: 'search', placeholder, ariaLabel: placeholder });
+    field.oninput = () => offer(field.value.trim() ? this.#search(field.value.trim()) : likely);
+    return [title, field, choices];
+  }
+
+  #choice(label: string): Node {
+    const choice = button(this.wording.name(label), () => this.#teach(label));
+    choice.value = label;
+    return choice;
+  }
+
+  /** Return the classes whose shown names contain a word, the best match first. */
+  #search(word: string): string[] {
+    const { language } = this.wording;
+    const shown = (label: string): string => this.wording.name(label).toLocaleLowerCase(language);
+    const place = (label: string): number => shown(label).indexOf(word.toLocaleLowerCase(language));
+    const found = this.#classes.filter((label) => place(label) >= 0);
+    return found.sort((a, b) => place(a) - place(b) || shown(a).length - shown(b).length);
+  }
+}

@@ -1,0 +1,63 @@
+/** Shows what a model says about an example, and how sure it is. */
+import type { About, Prediction } from '../api';
+import type { CORRECTING } from '../words/english';
+import type { Wording } from '../words/wording';
+import { h } from './dom';
+
+/** Below this probability, an answer is shown as a guess. It is above a half, which one of two classes always has. */
+const SURE_SCORE = 0.6;
+/** With fewer examples for each class, the reason for a doubt is that the model is new. */
+const FEW_EXAMPLES = 5;
+const SHOWN_CLASSES = 3;
+const SHOWN_DIGITS = 4;
+
+type Names = Pick<Wording<never>, 'name' | 'number'>;
+
+/** Return the name of the class, or the rounded quantity. */
+export const answerOf = ({ label, value }: Prediction, wording: Names): string =>
+  value === undefined ? wording.name(label) : wording.number(value, { maximumSignificantDigits: SHOWN_DIGITS });
+
+/** Return the row with the probability of a class. */
+export function bar({ label, score }: Prediction, isBest: boolean, wording: Names): Node {
+  const name = h('span', '', {}, wording.name(label));
+  const meter = h('progress', 'progress', { value: score, ariaHidden: 'true' });
+  const percent = h('span', '', {}, wording.number(score, { style: 'percent' }));
+  return h('div', `prediction ${isBest ? 'best' : ''}`, {}, name, meter, percent);
+}
+
+/** Return why the best prediction is only a guess, or null if it is more than that. */
+export function doubtAbout(
+  { score, value }: Prediction,
+  { classes, answers }: Pick<About, 'classes' | 'answers'>,
+): 'guessing' | 'unsure' | null {
+  // An estimate has no probability.
+  if (value !== undefined) return answers === 0 ? 'guessing' : null;
+  if (score >= SURE_SCORE) return null;
+  const isNew = answers !== undefined && answers < FEW_EXAMPLES * classes.length;
+  return isNew ? 'guessing' : 'unsure';
+}
+
+/** Return the nodes of a verdict. `before` is what an earlier model said about the same example. */
+export function verdict(
+  predictions: readonly Prediction[],
+  about: About,
+  before: string | undefined,
+  wording: Wording<keyof typeof CORRECTING>,
+): Node[] {
+  const best = predictions[0]!;
+  const answer = answerOf(best, wording);
+  const doubt = doubtAbout(best, about);
+  const lead = doubt ?? (before === undefined ? 'says' : 'saysNow');
+  const nodes: Node[] = [
+    h('small', doubt ? 'doubt' : '', {}, wording.text(lead)),
+    h('strong', doubt ? 'answer guess' : 'answer', {}, answer),
+  ];
+  if (before !== undefined && before !== answer) {
+    nodes.push(h('small', '', {}, wording.text('saidBefore', { answer: before })));
+  }
+  if (best.value === undefined) {
+    const bars = predictions.slice(0, SHOWN_CLASSES).map((one) => bar(one, false, wording));
+    nodes.push(h('div', 'predictions', {}, ...bars));
+  }
+  return nodes;
+}
