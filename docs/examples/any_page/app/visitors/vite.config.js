@@ -1,0 +1,3 @@
+import fedbus from 'fedbus-client/vite';
+
+export default { plugins: [fedbus({ engines: 'https://school.example' })] };
