@@ -51,6 +51,8 @@ class Visitor:
     questions: list[str] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
     """Uncaught errors, and errors in the console. A test removes those that it expects."""
+    hints: list[str] = field(default_factory=list)
+    """What the element has told the page's owner in the console."""
     requests: list[PageRequest] = field(default_factory=list)
     sockets: list[WebSocket] = field(default_factory=list)
     frames: list[str | bytes] = field(default_factory=list)
@@ -75,6 +77,8 @@ class Visitor:
         await (dialog.accept() if self.agrees else dialog.dismiss())
 
     def _log(self, message: ConsoleMessage) -> None:
+        if message.text.startswith("<fedbus-client>"):
+            self.hints.append(message.text)
         if message.type == "error" and not message.location["url"].endswith("/favicon.ico"):
             self.errors.append(f"{message.text} ({message.location['url']})")
 

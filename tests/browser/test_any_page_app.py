@@ -11,11 +11,13 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser
+from playwright.async_api import Browser, expect
 
 from tests.browser.any_page import EXAMPLES, PERCEPTRON, School, school_with_site
 from tests.browser.any_page_steps import assert_counted, assert_threads, teach_cats_and_dogs
 from tests.browser.conftest import CLIENT, ISOLATION
+from tests.browser.test_element import button, pictures
+from tests.visitors import start_visitor_run
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.docs, pytest.mark.timeout(600)]
 APP = EXAMPLES / "app"
@@ -106,3 +108,36 @@ async def test_a_server_renders_the_component(app: Path) -> None:
     await run_in(app, "npx", "vite", "build", "--ssr", "TakePart.jsx", "--outDir", "server")
     html = await run_in(app, "node", "--input-type=module", "--eval", RENDER)
     assert html.strip() == '<progress value="0">idle</progress>'
+
+
+@pytest.mark.parametrize("mode", ["development", "build"])
+@pytest.mark.in_ci("build")
+async def test_an_app_without_engines_learns_from_visitors(
+    school: School, chromium: Browser, app: Path, mode: str
+) -> None:
+    site, run, folder = school.site, f"visitors-{mode}", app / "visitors"
+    await start_visitor_run(school.system.bus, run, 2, model=PERCEPTRON)
+    async with (
+        contextlib.AsyncExitStack() as stack,
+        site.visit(chromium, token=await school.token(run), isolated=True) as visitor,
+    ):
+        for name in ("main.jsx", "vite.config.js"):
+            (folder / name).write_text(site.fill_in((APP / "visitors" / name).read_text()))
+        if mode == "build":
+            await run_in(app, "npx", "vite", "build", "visitors", "--base", "./")
+            size = sum(file.stat().st_size for file in (folder / "dist" / "assets").iterdir())
+            print(f"the build has {size:,} bytes")
+            assert size < 1_000_000
+            site.folders["visitors/"] = folder / "dist"
+            url = f"{site.origin}/visitors/index.html"
+        else:
+            url = await stack.enter_async_context(development_server(folder, {}))
+        page = visitor.page
+        await page.goto(url)
+        await expect(page.get_by_text("What is in your photo?")).to_be_visible()
+        assert not [each.url for each in visitor.requests if "client-views" in each.url]
+        await page.locator("input[type=file]").set_input_files(pictures("bag")[0])
+        await button(page, "Right").click()
+        await expect(page.get_by_text("Your device sends Acme")).to_be_visible()
+        await button(page, "Agree").click()
+        await expect(page.get_by_text("Your points: 1")).to_be_visible()

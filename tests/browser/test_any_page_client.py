@@ -208,7 +208,7 @@ async def test_each_refusal_says_what_to_do_before_anybody_is_asked(school: Scho
     watching = await school.token("refusals", "watch")
     async with school.system.gateway() as closed, tab(school, chromium, token) as page:
         cases = [
-            (closed, token, "origin_refused", f"FEDBUS_GATEWAY_ORIGINS={site.origin}"),
+            (closed, token, "origin_refused", f"--origin {site.origin}"),
             (site.gateway, "wrong", "token", "fedbus token create"),
             (site.gateway, "", "token", "fedbus token create"),
             (site.gateway, watching, "role", "may watch, but not train"),

@@ -19,9 +19,10 @@ from fedbus.agents.core.schemas.events import RunFinished, UpdateSubmitted
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.data.dataset import load_dataset
 from fedbus.data.samples import USERS
-from tests.browser.any_page import EXAMPLE_GATEWAY, PERCEPTRON, School, school_with_site
+from tests.browser.any_page import EXAMPLE_GATEWAY, PERCEPTRON, School, Visitor, school_with_site
 from tests.browser.conftest import launched
 from tests.browser.test_dashboard import AXE, problems_of
+from tests.conftest import wait_for
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
@@ -91,6 +92,10 @@ async def best_class(page: Page, file: FilePayload) -> str:
     await upload(page, "Test", [file])
     await page.wait_for_function("() => document.querySelector('fedbus-client[model]').state.predictions !== before")
     return await page.locator("[part~=best] span").first.inner_text()
+
+
+async def hinted(visitor: Visitor, words: str) -> None:
+    await wait_for(lambda: any(words in hint for hint in visitor.hints), within_s=60)
 
 
 async def check_accessibility(page: Page) -> None:
@@ -174,15 +179,15 @@ async def test_mistakes_in_attributes_are_explained_until_they_are_corrected(sch
         async def change(name: str, value: str) -> None:
             await element.evaluate("(element, pair) => element.setAttribute(...pair)", [name, value])
 
-        await expect(page.get_by_role("alert")).to_contain_text("invitation is not valid")
-        await expect(page.locator("[part~=hint]")).to_contain_text("fedbus token create")
+        await expect(page.get_by_role("alert")).to_have_text("This is not available on this page at the moment.")
+        await hinted(visitor, "fedbus token create")
         await change("token", token)
         await expect(button(page, "Take part")).to_be_visible()
         await change("device", "abacus")
-        await expect(page.get_by_role("alert")).to_contain_text("`device` must be")
+        await hinted(visitor, "`device` must be")
         await change("device", "wasm")
         await change("model", "missing/")
-        await expect(page.get_by_role("alert")).to_contain_text("missing/manifest.json")
+        await hinted(visitor, "missing/manifest.json")
         await change("model", "default/")
         await expect(page.locator("[part~=class]")).to_have_count(10)
         await button(page, "Train").click()
@@ -197,11 +202,13 @@ async def test_a_secure_page_links_to_a_gateway_without_https(browser: Browser, 
         <fedbus-client gateway="http://school.example:8080" token="a&b"></fedbus-client>"""
     async with await browser.new_context(offline=True) as context:
         page = await context.new_page()
+        visitor = Visitor(page)
         await page.route("**/*", lambda route: route.fulfill(body=html, content_type="text/html"))
         await page.route("**/bundle.js", lambda route: route.fulfill(path=client_page / "client-element.js"))
         await page.route("**/client.js", lambda route: route.fulfill(path=client_page / "client.js"))
+        await page.route("**/client-views.js", lambda route: route.fulfill(path=client_page / "client-views.js"))
         await page.goto("https://localhost/")
-        await expect(page.get_by_role("alert").first).to_contain_text("the attribute `gateway` or `model`")
+        await hinted(visitor, "the attribute `gateway` or `model`")
         await expect(page.get_by_role("link")).to_have_attribute(
             "href", "http://school.example:8080/#/train?token=a%26b"
         )

@@ -17,7 +17,8 @@ from PIL import Image
 from playwright.async_api import Browser, FilePayload, Locator, Page, expect
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
-from fedbus.agents.runtime.run_control.run_commands import cancel_run, go_back
+from fedbus.agents.runtime.run_control.run_commands import cancel_run
+from fedbus.agents.runtime.run_control.undo import go_back
 from fedbus.agents.tools.analysis.verify import verify_run
 from tests.browser.any_page import HELPERS, PERCEPTRON, School, Visitor, school_with_site
 from tests.browser.test_element import NOT_A_PICTURE, button, check_accessibility, page_with, pictures
@@ -108,7 +109,7 @@ async def test_the_example_predicts_corrects_and_shows_the_new_model(school: Sch
 
         await page.locator("#label").select_option("bag")
         await page.locator("#teach").click()
-        await expect(page.locator("#note")).to_contain_text("counted. The new model is here. The training is over.")
+        await expect(page.locator("#note")).to_contain_text("arrived. The new model is here. The training is over.")
         await expect(page.locator("#answer")).to_have_text("bag")
     (consent,) = visitor.questions
     assert all(words in consent for words in ("reconstruct", "how many photos", "random name", "address", "how fast"))
@@ -137,7 +138,7 @@ async def test_a_visitor_returns_to_their_photos_and_a_newer_model(school: Schoo
         await check_accessibility(page)
         await button(page, "bag").click()
         await button(page, "Agree").click()
-        await expect(part(page, "status")).to_contain_text("counted. The next model is waiting for 1 more visitor.")
+        await expect(part(page, "status")).to_contain_text("arrived. The next model is waiting for 1 more visitor.")
         await check_accessibility(page)
 
         await page.goto("about:blank")
@@ -145,10 +146,10 @@ async def test_a_visitor_returns_to_their_photos_and_a_newer_model(school: Schoo
         await school.system.events_until("return", ModelPublished)
         await page.goto(f"{school.site.origin}/{element(school)}")
         await expect(part(page, "version")).to_have_text("Version 1")
-        await expect(part(page, "example")).to_contain_text("bag✓ counted")
+        await expect(part(page, "example")).to_contain_text("bag✓ arrived")
         await expect(part(page, "step")).to_have_text("Your answer: bag")
         await other.visit()
-        await expect(part(page, "verdict")).to_contain_text("The new model says")
+        await expect(part(page, "version")).to_have_text("Version 2")
         await go_back(school.system.bus, "return", 1)
         await expect(part(page, "version")).to_have_text("Version 1")
 
@@ -226,14 +227,14 @@ async def test_a_protected_run_gets_no_counts_and_ends_with_the_budget(school: S
             page = visitor.page
             await page.locator("input[type=file]").set_input_files(pictures("bag")[0])
             await button(page, "Right").click()
-            await expect(part(page, "offer")).to_contain_text("only the sum of at least 10 visitors’ changes")
+            await expect(part(page, "offer")).to_contain_text("blurred in totals of at least 10 visitors")
             await check_accessibility(page)
             await button(page, "Agree").click()
             await asyncio.gather(*(other.visit() for other in others))
             await expect(part(page, "version")).to_have_text("Version 2")
             await button(page, "Delete all").click()
             await expect(part(page, "kept")).to_be_hidden()
-            await page.reload()
+            await page.goto(f"{school.site.origin}/" + page_with(school, 'token="TOKEN" loading="eager"'))
             await expect(part(page, "status")).to_have_text("This browser has taken part as often as it may.")
     check_traffic(visitor)
     assert metrics_of(visitor, "examples", "trained_images", "judged", "train_s") == [(1, 0, None, None)] * 2
@@ -251,13 +252,13 @@ async def test_a_visitor_corrects_a_text_among_many_classes(school: School, chro
     async with school.site.visit(chromium, element(school), token=other.token) as visitor:
         page = visitor.page
         await page.get_by_label("Your text").fill("<i>win a free prize")
-        await button(page, "Ask the model").click()
+        await part(page, "ask").click()
         await button(page, "Wrong").click()
         await page.get_by_label("Search 1000 answers").fill("77")
         await check_accessibility(page)
         await button(page, "<b>771").click()
         await button(page, "Agree").click()
-        await expect(part(page, "example")).to_contain_text("<i>win a free prize<b>771✓ counted")
+        await expect(part(page, "example")).to_contain_text("<i>win a free prize<b>771✓ arrived")
         await page.evaluate(SCRIPT, [other.url, other.token])
         assert await page.evaluate("client.add([' '], [0]).catch(({ message }) => message)") == "A text is empty."
     check_traffic(visitor)
@@ -275,9 +276,10 @@ async def test_a_visitor_corrects_the_estimate_for_a_row(school: School, chromiu
     other = await start(school, "rows", 1, rounds=3, like=next(tmp_path.rglob("schema.json")))
     async with school.site.visit(chromium, element(school), token=other.token) as visitor:
         page = visitor.page
+        await part(page, "ask").click()
         await page.get_by_label("area").fill("110")
         await page.get_by_label("town").select_option("Ulm")
-        await button(page, "Ask the model").click()
+        await part(page, "ask").click()
         before = float(await part(page, "answer").inner_text())
         await page.get_by_label("The right answer").fill("1250")
         await button(page, "Teach the model").click()

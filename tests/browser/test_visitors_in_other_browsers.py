@@ -41,13 +41,13 @@ async function correct() {
   Object.assign(all('input[type=file]')[0], { files: chosen.files }).dispatchEvent(new Event('change'));
   sessionStorage.first = await read('answer');
   for (const name of ['Wrong', 'bag', 'Agree']) (await shown('button', name)).click();
-  await read('status', 'was counted');
+  await read('status', 'has arrived');
   await read('version', 'Version $ROUNDS');
-  await read('verdict', 'The new model saysbag');
+  await read('verdict', 'bagBefore');
   location.reload();
 }
 async function comeBack() {
-  await read('example', ' counted');
+  await read('example', '✓');
   await shown('[part~=example] canvas');
   finish({ first: sessionStorage.first, now: await read('answer'), kept: await read('opener') });
 }
@@ -71,6 +71,6 @@ async def test_a_correction_is_counted_and_kept_and_the_new_model_agrees(
         updates = [each.event.data for each in await events_so_far(school.system.bus, "shoes", UpdateSubmitted)]
     assert "error" not in result, result["error"]
     assert result.pop("first") != "bag"
-    assert result == {"now": "bag", "kept": "bag✓ counted"}
+    assert result == {"now": "bag", "kept": "bag✓ arrived"}
     assert [(each.metrics.judged, each.metrics.corrected) for each in updates] == [(1, 1)] * VISITOR_ROUNDS
     assert updates[0].metrics.trained_images == 7

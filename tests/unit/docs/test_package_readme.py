@@ -13,7 +13,18 @@ EXAMPLES = ROOT / "docs" / "examples" / "any_page"
 
 
 @pytest.mark.parametrize(
-    "name", ["correct.html", "learn.html", "join.html", "element.html", "app/TakePart.jsx", "sw.js"]
+    "name",
+    [
+        "correct.html",
+        "learn.html",
+        "join.html",
+        "element.html",
+        "app/TakePart.jsx",
+        "sw.js",
+        "german.html",
+        "app/AskTheModel.jsx",
+        "app/visitors/vite.config.js",
+    ],
 )
 def test_an_example_is_shown_as_it_is(name: str) -> None:
     assert (EXAMPLES / name).read_text().strip() in README

@@ -1,5 +1,6 @@
 /** The view for a run with visitors: the visitor asks the shared model, corrects it, and sees the next model. */
-import { Client, type ClientState, type Device, type Example, type FedbusError, Model, type Progress } from '../client';
+import type { Device, Example, Progress, VisitorStatus } from '../api';
+import { Client, type ClientState, type FedbusError, Model } from '../client';
 import { CORRECTING, ERRORS, FORMS, FRONT, STATUS } from '../words/english';
 import { statusText } from '../words/status';
 import type { Wording } from '../words/wording';
@@ -171,7 +172,7 @@ class Correcting {
     }
   }
 
-  async #teach(example: Example, label: Label): Promise<boolean> {
+  async #teach(example: Example, label: Label, onKept: () => void): Promise<void> {
     const answer = { isOffline: false };
     this.#pending.add(answer);
     // "Delete all" also withdraws an answer that is waiting for the server.
@@ -180,10 +181,10 @@ class Correcting {
       answer.isOffline = true;
       this.#render();
     };
-    const isKept = await this.#attempt(() =>
-      despiteOutage(add, onOutage, this.host.signal).finally(() => this.#pending.delete(answer)),
-    );
-    return isKept === true;
+    await this.#attempt(async () => {
+      const isKept = await despiteOutage(add, onOutage, this.host.signal).finally(() => this.#pending.delete(answer));
+      if (isKept) onKept();
+    });
   }
 
   async #forget(id?: string): Promise<void> {
@@ -223,12 +224,18 @@ class Correcting {
   }
 
   #showStatus(): void {
-    const { phase, visitor } = this.#client.state;
-    // What the client says about earlier answers must not pass for news about a pending one.
-    const isCurrent = this.#pending.size === 0 && phase !== 'failed';
-    const status = isCurrent ? visitor?.status : undefined;
+    const status = this.#currentStatus();
     const isOffline = [...this.#pending].some((answer) => answer.isOffline);
     say(this.#status, isOffline ? this.#wording.text('offline') : status && statusText(status, this.#wording));
     this.#status.part.toggle('done', status?.answers === 'arrived');
+  }
+
+  /** Return the client's status, without thanks for earlier answers that could pass for news about the present one. */
+  #currentStatus(): VisitorStatus | undefined {
+    const { phase, visitor } = this.#client.state;
+    if (visitor === null || phase === 'failed') return undefined;
+    const { status } = visitor;
+    const isAnswering = this.#pending.size > 0 || this.#question?.isAnswered === false;
+    return isAnswering && status.answers === 'arrived' ? { ...status, answers: null, model: null } : status;
   }
 }

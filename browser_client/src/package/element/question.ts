@@ -10,22 +10,25 @@ export const MAX_CHOICES = 12;
 
 export type Label = string | number;
 
+/** What one version of the model says. */
+interface Result {
+  readonly predictions: readonly Prediction[];
+  readonly about: About;
+}
+
 interface Teacher {
   /** Return whether the run takes answers. */
   isOpen(): boolean;
-  /** Give the answer to the run. Return whether the browser has kept it. */
-  teach(example: Example, label: Label): Promise<boolean>;
+  /** Give the answer to the run. Call `onKept` if the browser has kept it. */
+  teach(example: Example, label: Label, onKept: () => void): Promise<void>;
 }
 
 export class Question {
   readonly subject = h('div', 'subject');
   readonly result = h('div', 'verdict', { ariaLive: 'polite' });
   readonly step = h('div', 'step', { tabIndex: -1 });
-  #predictions: readonly Prediction[] = [];
-  #classes: readonly string[] = [];
-  /** What the first model said, and its round. */
-  #first: { readonly answer: string; readonly round: number | undefined } | undefined;
-  #isAnswering = false;
+  #first: Result | undefined;
+  #latest: Result | undefined;
 
   /** `label` is the visitor's answer, if they have given one. */
   constructor(
@@ -37,16 +40,29 @@ export class Question {
     this.result.append(h('progress', 'progress', { ariaLabel: wording.text('working') }));
   }
 
+  get isAnswered(): boolean {
+    return this.label !== undefined;
+  }
+
   /** Show the predictions of the first model, or of a later one. */
   show(predictions: readonly Prediction[], about: About): void {
-    this.#predictions = predictions;
-    this.#classes = about.classes;
-    this.#first ??= { answer: answerOf(predictions[0]!, this.wording), round: about.round };
-    const isFirstModel = about.round === this.#first.round;
-    const before = isFirstModel ? undefined : this.#first.answer;
-    this.result.replaceChildren(...verdict(predictions, about, before, this.wording));
-    // A new model must not interrupt a visitor who is answering.
-    if (!this.#isAnswering) this.step.replaceChildren(...this.#firstStep());
+    this.#latest = { predictions, about };
+    if (this.#first === undefined) {
+      this.#first = this.#latest;
+      this.step.replaceChildren(...this.#firstStep());
+    }
+    this.#showVerdict();
+  }
+
+  #showVerdict(): void {
+    const first = this.#first!;
+    // A new model waits for the visitor's answer, or "Right" could confirm a class that they have not read.
+    const { predictions, about } = this.isAnswered ? this.#latest! : first;
+    const before = about.round === first.about.round ? undefined : answerOf(first.predictions[0]!, this.wording);
+    const nodes = verdict(predictions, about, before, this.wording);
+    // Screen readers would repeat an unchanged verdict.
+    const isSame = nodes.map((node) => node.textContent).join('') === this.result.textContent;
+    if (!isSame) this.result.replaceChildren(...nodes);
   }
 
   /** Show the next step. It takes the focus, because the pressed button disappears. */
@@ -59,7 +75,7 @@ export class Question {
     const { text } = this.wording;
     if (this.label !== undefined) return [this.#ownAnswer(this.label)];
     if (!this.teacher.isOpen()) return [];
-    const best = this.#predictions[0]!;
+    const best = this.#first!.predictions[0]!;
     if (best.value !== undefined) return [this.#numberField()];
     const right = button(text('right'), () => this.#teach(best.label), 'right');
     const wrong = button(text('wrong'), () => this.#go(this.#classField()), 'wrong');
@@ -71,10 +87,9 @@ export class Question {
   }
 
   async #teach(label: Label): Promise<void> {
-    this.#isAnswering = true;
     this.#go([this.#ownAnswer(label), h('progress', 'progress', { ariaLabel: this.wording.text('working') })]);
-    if (await this.teacher.teach(this.example, label)) this.label = label;
-    this.#isAnswering = false;
+    await this.teacher.teach(this.example, label, () => (this.label = label));
+    this.#showVerdict();
     this.step.replaceChildren(...this.#firstStep());
     // The consent had the focus. A visitor who is typing the next example keeps it.
     if (document.activeElement === document.body) this.step.focus({ preventScroll: true });
@@ -82,17 +97,17 @@ export class Question {
 
   #numberField(): Node {
     const { text } = this.wording;
-    this.#isAnswering = true;
     const field = h('input', 'field', { type: 'number', step: 'any', required: true });
     const label = h('label', '', {}, text('rightValue'), field);
     return form(() => this.#teach(field.valueAsNumber), label, h('button', 'button primary', {}, text('teach')));
   }
 
-  /** Return a button for each of the next likely classes, and a search if the model has more. */
+  /** Return a button for each of the likely classes, and a search if the model has more. */
   #classField(): Node[] {
     const { text } = this.wording;
-    this.#isAnswering = true;
-    const likely = this.#predictions.slice(1).map(({ label }) => label);
+    const [best, ...others] = this.#first!.predictions.map(({ label }) => label);
+    // The model's own answer comes last, for a visitor who has pressed "Wrong" by mistake.
+    const likely = [...others, best!];
     const choices = h('div', 'buttons choices', { role: 'group', ariaLabel: text('whatIsRight') });
     const offer = (labels: readonly string[]): void => {
       choices.replaceChildren(...labels.slice(0, MAX_CHOICES).map((label) => this.#choice(label)));
@@ -100,8 +115,8 @@ export class Question {
     };
     offer(likely);
     const title = h('strong', '', {}, text('whatIsRight'));
-    if (this.#classes.length <= MAX_CHOICES) return [title, choices];
-    const placeholder = text('search', { count: this.#classes.length });
+    if (this.#first!.about.classes.length <= MAX_CHOICES) return [title, choices];
+    const placeholder = text('search', { count: this.#first!.about.classes.length });
     const field = h('input', 'field', { type: 'search', placeholder, ariaLabel: placeholder });
     field.oninput = () => offer(field.value.trim() ? this.#search(field.value.trim()) : likely);
     return [title, field, choices];
@@ -118,7 +133,7 @@ export class Question {
     const { language } = this.wording;
     const shown = (label: string): string => this.wording.name(label).toLocaleLowerCase(language);
     const place = (label: string): number => shown(label).indexOf(word.toLocaleLowerCase(language));
-    const found = this.#classes.filter((label) => place(label) >= 0);
+    const found = this.#first!.about.classes.filter((label) => place(label) >= 0);
     return found.sort((a, b) => place(a) - place(b) || shown(a).length - shown(b).length);
   }
 }

@@ -6,8 +6,9 @@ import { h } from './dom';
 
 /** Below this probability, an answer is shown as a guess. It is above a half, which one of two classes always has. */
 const SURE_SCORE = 0.6;
-/** With fewer examples for each class, the reason for a doubt is that the model is new. */
-const FEW_EXAMPLES = 5;
+/** With fewer answers for each class, a model is new. Its probabilities rest on little, so it needs a higher one. */
+const FEW_ANSWERS = 5;
+const SURE_SCORE_IF_NEW = 0.8;
 const SHOWN_CLASSES = 3;
 const SHOWN_DIGITS = 4;
 
@@ -32,9 +33,9 @@ export function doubtAbout(
 ): 'guessing' | 'unsure' | null {
   // An estimate has no probability.
   if (value !== undefined) return answers === 0 ? 'guessing' : null;
-  if (score >= SURE_SCORE) return null;
-  const isNew = answers !== undefined && answers < FEW_EXAMPLES * classes.length;
-  return isNew ? 'guessing' : 'unsure';
+  const isNew = answers !== undefined && answers < FEW_ANSWERS * classes.length;
+  if (isNew) return score < SURE_SCORE_IF_NEW ? 'guessing' : null;
+  return score < SURE_SCORE ? 'unsure' : null;
 }
 
 /** Return the nodes of a verdict. `before` is what an earlier model said about the same example. */

@@ -112,8 +112,8 @@ export const CONSENT_TO_TRAIN = {
 export const CONSENT_WITH_MASKS = {
   consentMasked:
     'Your device sends {owner} technical data and, encrypted, your answers with numbers that describe your ' +
-'{examples}. Only totals of at least {visitors} visitors are opened. They name nobody, but can still reveal ' +
-'your {examples}. So use nothing private.',
+    '{examples}. Only totals of at least {visitors} visitors are opened. They name nobody, but can still reveal ' +
+    'your {examples}. So use nothing private.',
   consentNoise:
     'Your device sends {owner} technical data and, encrypted, what the model learns from your {examples} and ' +
     'answers. That is blurred in totals of at least {visitors} visitors, but may still reveal something. ' +
@@ -129,7 +129,7 @@ export const CONSENT_WITH_MASKS = {
   riskAlone:
     'No noise is added, and each possible answer has its own total. If nobody else in a round gives your answer, ' +
     'your {examples} can be reconstructed from that total, and perhaps from the public model. The total does ' +
-'not show who sent them, but their content might.',
+    'not show who sent them, but their content might.',
   noise: 'Random noise limits what totals reveal about you (ε = {epsilon}, δ = {delta}). A smaller ε is more private.',
   weakNoise:
     'The random noise is too weak for a formal promise (ε = {epsilon}, δ = {delta}). Totals may reveal your {examples}.',

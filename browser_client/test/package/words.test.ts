@@ -1,0 +1,59 @@
+import { readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import type { ConsentFacts } from '../../src/package/api';
+import { doubtAbout } from '../../src/package/element/verdict';
+import { CONSENT_WORDS, consentOf } from '../../src/package/words/consent';
+import * as ENGLISH from '../../src/package/words/english';
+import { Wording } from '../../src/package/words/wording';
+
+const MASKS = { helpers: ['north'], visitors: 10, rounds: 3, epsilon: null };
+
+test.each<[string, boolean, ConsentFacts['masks'], string, string]>([
+  ['a plain run', false, null, 'may be reconstructed', 'up to 3 times'],
+  ['noise', false, { ...MASKS, epsilon: 4 }, 'blurred', 'ε = 4, δ = 0.00001'],
+  ['weak noise', false, { ...MASKS, epsilon: 80 }, 'may still reveal', 'too weak'],
+  ['noise without an outside helper', false, { ...MASKS, epsilon: 4, helpers: [] }, 'may be reconstructed', 'all keys'],
+  ['class sums', true, null, 'can be reconstructed', 'counts once'],
+  ['masked class sums', true, MASKS, 'can still reveal your texts', 'nobody else in a round'],
+  ['masked class sums without an outside helper', true, { ...MASKS, helpers: [] }, 'can be reconstructed', 'all keys'],
+])('the consent for %s has at most 50 words, and names the risk', (_, hasClassSums, masks, risk, detail) => {
+  const facts = { examples: 'texts', server: 'school.example', hasClassSums, masks } as const;
+  const { summary, ...rest } = consentOf(facts, 'Acme', new Wording(CONSENT_WORDS));
+  const { consentTitle, policy, details, agree, decline } = ENGLISH.CORRECTING;
+  const visible = [consentTitle, summary, policy, details, agree, decline].join(' ');
+  const folded = Object.values(rest).join(' ');
+  expect(visible.split(' ').length).toBeLessThanOrEqual(50);
+  expect(summary).toContain('Acme');
+  expect(summary).toContain(risk);
+  expect(folded).toContain(detail);
+  expect(summary + folded).not.toMatch(/[{}∞]/);
+});
+
+test('plurals and numbers follow the language', () => {
+  const arrived = { one: '{count} głos', few: '{count} głosy', other: '{count} głosów' };
+  const polish = new Wording(ENGLISH.STATUS, { arrived }, 'pl');
+  const texts = [1, 22, 10_000].map((count) => polish.text('arrived', { count }));
+  expect(texts).toEqual(['1 głos', '22 głosy', '10\u00a0000 głosów']);
+  expect(new Wording({}, {}, 'fr').size(39.4e6)).toMatch(/^39\sMo$/);
+});
+
+test('a class without a shown name keeps its own', () => {
+  const wording = new Wording({}, { names: { billing: 'Rechnung' } });
+  expect(['billing', 'constructor'].map((name) => wording.name(name))).toEqual(['Rechnung', 'constructor']);
+});
+
+test.each([
+  [0.79, 9, 'guessing'],
+  [0.8, 9, null],
+  [0.59, 10, 'unsure'],
+  [0.6, 10, null],
+])('a probability of %d after %d answers for two classes is %s', (score, answers, doubt) => {
+  expect(doubtAbout({ label: 'a', score }, { classes: ['a', 'b'], answers })).toBe(doubt);
+});
+
+test('the README lists all words as they are', () => {
+  const readme = readFileSync(new URL('../../package/README.md', import.meta.url), 'utf8');
+  const blocks = readme.split('## All words')[1]!.matchAll(/```json\n(.*?)```/gs);
+  const listed = [...blocks].map(([, json]) => JSON.parse(json!));
+  expect(new Set(listed)).toEqual(new Set(Object.values(ENGLISH)));
+});

@@ -1,0 +1,159 @@
+"""What a site's owner needs from ``<fedbus-client>``: few bytes, their own words, and a page that outlasts outages."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+import pytest_asyncio
+from playwright.async_api import Browser, Request, expect
+
+from tests.browser.any_page import EXAMPLES, PERCEPTRON, School, school_with_site
+from tests.browser.test_element import check_accessibility, hinted, page_with, pictures
+from tests.browser.test_visitors_in_any_page import part, start
+
+pytestmark = pytest.mark.asyncio(loop_scope="session")
+MAX_UNUSED_BYTES = 20_000
+STRICT_POLICY = (
+    "default-src 'none'; script-src {http} blob: 'wasm-unsafe-eval'; worker-src blob:; connect-src {http} {ws}"
+)
+WITH_EARLY_WORDS = """<!doctype html><html lang="ar-EG" dir="rtl"><meta charset="utf-8"><title>Words</title>
+<fedbus-client token="TOKEN" loading="eager" owner="<b>Acme" policy=" java\tscript:alert(1)"
+  words='{"title": "loses", "titel": "misspelt", "wrong": 3, "yourAnswer": "{anwser}"}'></fedbus-client>
+<script>document.querySelector('fedbus-client').words = { title: '<i>جرّب' };</script>
+<script type="module" src="https://school.example/client-element.js"></script>"""
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def school(tmp_path_factory: pytest.TempPathFactory, client_page: Path) -> AsyncIterator[School]:
+    async with school_with_site(tmp_path_factory.mktemp("school"), client_page) as running:
+        yield running
+
+
+async def received_bytes(requests: list[Request]) -> int:
+    """Return the length of the bodies as they were sent. The browser's cache answers a repeated request."""
+    responses = {request.url: await request.response() for request in requests if request.method == "GET"}
+    return sum(int(response.headers.get("content-length", 0)) for response in responses.values() if response)
+
+
+async def test_an_unused_element_loads_little_and_names_its_download(school: School, chromium: Browser) -> None:
+    other = await start(school, "bytes")
+    async with school.site.visit(chromium, page_with(school, 'token="TOKEN"'), token=other.token) as visitor:
+        page = visitor.page
+        await expect(part(page, "size")).to_be_visible()
+        named = await part(page, "size").inner_text()
+        await page.wait_for_load_state("networkidle")
+        _, *unused = visitor.requests
+        responses = [await request.response() for request in unused]
+        headers = sum([(await request.sizes())["responseHeadersSize"] for request in unused])
+        uncompressed = headers + sum([len(await response.body()) for response in responses if response])
+        compressed = headers + await received_bytes(unused)
+        print(f"before use: {compressed:,} bytes in {len(unused)} responses with headers; {uncompressed:,} unpacked")
+        assert uncompressed <= MAX_UNUSED_BYTES
+        assert await page.evaluate("indexedDB.databases()") == []
+        assert not visitor.sockets
+
+        visitor.requests.clear()
+        await page.locator("input[type=file]").set_input_files(pictures("bag")[0])
+        await expect(part(page, "right")).to_be_visible()
+        downloaded = await received_bytes(visitor.requests)
+        print(f"the button says {named!r}, and the first use loads {downloaded:,} bytes")
+        assert named == f"{round(downloaded / 1e6)} MB download"
+        await expect(part(page, "size")).to_be_hidden()
+
+
+def tiny_encoder(folder: Path) -> str:
+    from transformers import DistilBertConfig, DistilBertModel
+
+    from tests.unit.artifacts.test_text_classifier import SIZES, with_tokenizer
+
+    DistilBertModel(DistilBertConfig(dim=16, n_layers=1, n_heads=2, hidden_dim=8, **SIZES)).save_pretrained(folder)
+    return str(with_tokenizer(folder))
+
+
+@pytest.mark.large
+async def test_the_german_example_shows_no_english(school: School, chromium: Browser, tmp_path: Path) -> None:
+    model = await asyncio.to_thread(tiny_encoder, tmp_path)
+    classes = ["billing", "delivery", "returns", "account"]
+    other = await start(school, "german", 1, model=model, classes=classes, strategy="class-sums")
+    policy = STRICT_POLICY.format(http=other.url, ws=other.url.replace("http", "ws"))
+    async with school.site.visit(chromium, "german.html", token=other.token, policy=policy) as visitor:
+        page = visitor.page
+        await page.get_by_label("Ihr Anliegen").fill("Wo ist mein Paket?")
+        await expect(page.get_by_text("Sie erreichen uns")).to_be_hidden()
+        await page.get_by_role("button", name=re.compile(r"Thema finden lädt \d+\sMB")).click()
+        await expect(part(page, "doubt")).to_have_text("Das Modell rät noch")
+        await part(page, "wrong").click()
+        await page.get_by_role("button", name="Lieferung").click()
+        await expect(part(page, "consent")).to_contain_text("sendet an Radhaus")
+        await expect(page.get_by_role("link", name="Datenschutz")).to_have_attribute("href", "/datenschutz")
+        await expect(page.get_by_text("jede Antwort zählt einmal")).to_be_hidden()
+        await page.get_by_text("Einzelheiten").click()
+        await expect(page.get_by_text("jede Antwort zählt einmal")).to_be_visible()
+        await part(page, "agree").click()
+        await expect(part(page, "done")).to_have_text("Danke! Ihre Antwort ist angekommen. Das neue Modell ist da.")
+        await expect(part(page, "learned")).to_have_text("Aus einer Antwort gelernt")
+
+        await part(page, "ask").click()
+        await expect(part(page, "status")).to_be_empty()
+        assert visitor.hints == [], "each English word gives a hint"
+
+
+async def test_mistakes_in_words_go_to_the_console(school: School, chromium: Browser) -> None:
+    other = await start(school, "words", model=PERCEPTRON)
+    school.site.texts["words.html"] = WITH_EARLY_WORDS
+    async with school.site.visit(chromium, "words.html", token=other.token) as visitor:
+        page = visitor.page
+        await expect(part(page, "title")).to_have_text("<i>جرّب")
+        await expect(part(page, "box")).to_have_css("direction", "rtl")
+        await page.wait_for_function("document.querySelector('fedbus-client').state.visitor")
+        await page.locator("input[type=file]").set_input_files(pictures("bag")[0])
+        await expect(part(page, "predictions")).to_contain_text("٪")
+        await part(page, "right").click()
+        await expect(part(page, "consent")).to_contain_text("<b>Acme")
+        await expect(page.get_by_role("link")).to_have_count(0)
+        for hint in ('"titel" is not', '"wrong" must be', "{anwser}", '"agree" is not translated', "`policy` must"):
+            await hinted(visitor, hint)
+
+        await page.locator("fedbus-client").evaluate("element => { element.words = { title: 'Later' } }")
+        await expect(part(page, "title")).to_have_text("Later")
+
+
+async def test_a_page_says_that_the_server_is_down_and_recovers(school: School, chromium: Browser) -> None:
+    token = (await start(school, "outage", model=PERCEPTRON)).token
+    site = school.site
+    async with school.system.gateway() as url:
+        settings = {"port": urlsplit(url).port, "origins": [site.origin]}
+    site.folders["installed/"] = school.system.page
+    site.texts["remote.html"] = (EXAMPLES / "german.html").read_text().replace("https://school.example", url)
+    site.texts["own.html"] = f"""<!doctype html><title>Outage</title>
+        <script type="module" src="installed/client-element.js"></script>
+        <fedbus-client gateway="{url}" token="TOKEN">Write to us.</fedbus-client>"""
+    async with contextlib.AsyncExitStack() as gateway, site.visit(chromium, "remote.html", token=token) as visitor:
+        page = visitor.page
+        assert await page.inner_text("body") == "Sie erreichen uns auch unter hilfe@radhaus.example."
+
+        await page.goto(f"{site.origin}/own.html")
+        await expect(part(page, "notice")).to_have_text("Not available at the moment. This page keeps trying.")
+        assert await page.inner_text("body") == "Write to us."
+        await hinted(visitor, "Check the gateway's address")
+        await check_accessibility(page)
+        await gateway.enter_async_context(school.system.gateway(**settings))
+        await page.locator("input[type=file]").set_input_files(pictures("bag")[0])
+        await expect(part(page, "right")).to_be_visible()
+        await expect(part(page, "notice")).to_be_empty()
+        assert await page.inner_text("body") == ""
+
+        await gateway.aclose()
+        await part(page, "right").click()
+        await expect(part(page, "status")).to_contain_text("Not sent yet: the server does not answer.")
+        await gateway.enter_async_context(school.system.gateway(**settings))
+        await part(page, "agree").click()
+        await expect(part(page, "done")).to_contain_text("Your answer has arrived.")
+        await expect(part(page, "error")).to_be_hidden()
+        visitor.errors[:] = [error for error in visitor.errors if url not in error]
