@@ -6,7 +6,7 @@ import { PageVersion } from '../tab/page_version';
 import { type Settings, trainedBefore } from '../tab/settings';
 import type { Participation } from '../tab/participation';
 import { App } from './app';
-import { Model, type LazyTab } from './model';
+import { Model, type LazyTab, titleOf } from './model';
 
 class Tab implements LazyTab {
   participation: Participation | null = null;
@@ -61,7 +61,7 @@ export function start(settings: Settings): void {
   const root = document.getElementById('app')!;
   const api = new GatewayApi(settings.gateway, settings.token);
   const draw = (): void => {
-    document.title = titleOf(model);
+    document.title = tabTitle(model);
     render(<App model={model} />, root);
   };
   const model: Model = new Model(api, draw, (onChange) => new Tab(settings, onChange));
@@ -76,8 +76,8 @@ export function start(settings: Settings): void {
 }
 
 /** Name the current view. The title does not show training progress, because constant changes would distract. */
-function titleOf({ route }: Model): string {
-  if ('run' in route) return `${route.run} – fedbus`;
+function tabTitle({ route }: Model): string {
+  if ('run' in route) return `${titleOf(route.run)} – fedbus`;
   return {
     runs: 'fedbus',
     compare: 'Compare – fedbus',

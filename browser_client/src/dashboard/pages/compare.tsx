@@ -10,17 +10,17 @@ import { displayName, formatPoints } from '../../runs/details';
 import { duration, formatSeconds } from '../../runs/durations';
 import { privacyText } from '../../runs/privacy';
 import { roundsDone, type RunView } from '../../runs/run_view';
-import { differences, keyOf, settingsOf, shortDigest } from '../../runs/settings_table';
+import { differences, settingsOf, shortDigest } from '../../runs/settings_table';
 import { roundSeconds, usualSeconds } from '../../runs/timing';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { MEASURES } from '../../schemas/generated/measures';
 import { CLASS_MEASURES, DEFAULT_CRITERION, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { runStartOf, useDetails, useModel } from '../context';
 import {
+  byteSize,
   capital,
   changeText,
   counted,
-  megabytes,
   percent,
   quantity,
   roundName,
@@ -28,14 +28,21 @@ import {
   toDecimals,
 } from '../format';
 import { criteriaOf, metricBy, metricOf, sharedName, sharedText } from '../metric';
-import { isMissing, type OpenRun } from '../model';
+import { isMissing, type OpenRun, titleOf } from '../model';
 import { AxisChoice, type Curve, LineChart, useCriterion } from '../parts/charts';
 import { MAX_CLASSES } from '../parts/class_measures';
 import { Banner, Card, Heading, Link, markedIn } from '../parts/elements';
 import { Table, useFirstRows } from '../parts/tables';
+import { labelOf } from '../setting_names';
 
 /** Maximum number of runs in a comparison, because there are six curve colours that are easy to distinguish. */
 export const MAX_RUNS = 6;
+
+/** Return the title of a run. That of a recording says so if the gateway's run of the same name is among `names`. */
+function titleAmong(name: string, names: readonly string[]): string {
+  const title = titleOf(name);
+  return title !== name && names.includes(title) ? `${title} (recording)` : title;
+}
 
 export function ComparePage({ names }: { names: readonly string[] }): JSX.Element {
   const model = useModel();
@@ -48,10 +55,10 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
   return (
     <>
       <Heading title="Compare runs" />
-      <div class="tools">
+      <div class="tools compared">
         {shown.map((name) => (
           <span class="chosen" key={name} style={markedIn(`run-${available.indexOf(name)}`)}>
-            <Link to={{ view: 'run', run: name }}>{name}</Link>
+            <Link to={{ view: 'run', run: name }}>{titleAmong(name, shown)}</Link>
             <Link to={{ view: 'compare', runs: without(name) }}>
               <span aria-hidden="true">×</span>
               <span class="unseen">Remove {name}</span>
@@ -66,7 +73,9 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
           >
             <option value="">Add a run …</option>
             {others.reverse().map((name) => (
-              <option key={name}>{name}</option>
+              <option key={name} value={name}>
+                {titleAmong(name, model.comparable)}
+              </option>
             ))}
           </select>
         )}
@@ -119,7 +128,7 @@ function Comparison({ names, runs }: Compared): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
   const views = runs.map(({ playback }) => playback.view);
   const curves = (pointsOf: (view: RunView) => Curve['points']): Curve[] =>
-    views.map((view, at) => ({ name: names[at]!, colour: `run-${at}`, points: pointsOf(view) }));
+    views.map((view, at) => ({ name: titleAmong(names[at]!, names), colour: `run-${at}`, points: pointsOf(view) }));
   const [criterion, choice] = useCriterion(views);
   const chosen = criterion === DEFAULT_CRITERION ? null : metricBy(criterion, DEFAULT_KIND);
   const scores = curves((view) => modelCurve(view, axis, criterion));
@@ -187,7 +196,7 @@ function Comparison({ names, runs }: Compared): JSX.Element {
               label="Settings that differ"
               first="Setting"
               names={names}
-              rows={settings.map(({ name, values }) => [keyOf(name), values.map(textOf)])}
+              rows={settings.map(({ name, values }) => [labelOf(name), values.map(textOf)])}
             />
           )}
         </Card>
@@ -204,7 +213,10 @@ function ByRun(props: {
   names: readonly string[];
   rows: readonly (readonly [string, readonly ComponentChildren[]])[];
 }): JSX.Element {
-  const head = [props.first, ...props.names.map((text, at) => ({ text, style: markedIn(`run-${at}`) }))];
+  const head = [
+    props.first,
+    ...props.names.map((name, at) => ({ text: titleAmong(name, props.names), style: markedIn(`run-${at}`) })),
+  ];
   return (
     <Table label={props.label} class="by-run" style={{ '--runs': props.names.length }} head={head}>
       {props.rows.map(([name, cells]) => (
@@ -242,7 +254,12 @@ function Results({ names, runs }: Compared): JSX.Element {
   const rows: readonly (readonly [string, readonly ComponentChildren[]])[] = [
     ['status', views.map(({ status }) => status)],
     ...(isHalf.includes(true)
-      ? [['measured on', isHalf.map((half) => (half ? 'the report half' : 'all held-out examples'))] as const]
+      ? [
+          [
+            'measured on',
+            isHalf.map((half) => (half ? 'half of the held-out examples' : 'all held-out examples')),
+          ] as const,
+        ]
       : []),
     [`latest ${name}`, latest(DEFAULT_CRITERION)],
     [
@@ -265,8 +282,8 @@ function Results({ names, runs }: Compared): JSX.Element {
       'users',
       views.map(({ users, visitors }) => (visitors ? quantity(visitors.totals.size, 'visitors') : counted(users))),
     ],
-    ['MB up', views.map(({ cost }) => megabytes(cost.total.bytes_up))],
-    ['MB down', views.map(({ cost }) => megabytes(cost.total.bytes_down))],
+    ['uploaded', views.map(({ cost }) => byteSize(cost.total.bytes_up))],
+    ['downloaded', views.map(({ cost }) => byteSize(cost.total.bytes_down))],
     [
       'median round duration',
       views.map((view) => {
@@ -287,7 +304,9 @@ function Results({ names, runs }: Compared): JSX.Element {
         label="Results"
         first="Result"
         names={names}
-        rows={rows.filter(([, cells]) => !views[0]!.visitors || cells.some((cell) => cell !== '–'))}
+        rows={rows
+          .filter(([, cells]) => !views[0]!.visitors || cells.some((cell) => cell !== '–'))
+          .map(([name, cells]) => [capital(name), cells])}
       />
     </Card>
   );

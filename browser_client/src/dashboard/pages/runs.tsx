@@ -4,18 +4,19 @@ import { useState } from 'preact/hooks';
 import type { ClientLine } from '../../gateway/api';
 import { traitsOf } from '../../runs/contents';
 import { displayName } from '../../runs/details';
-import { duration } from '../../runs/durations';
 import { NO_LAST_ROUND } from '../../schemas/generated/events';
 import type { RunLine } from '../../schemas/generated/gateway';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { capital, counted, quantity, roundName, shortList } from '../format';
 import { metricBy, metricOf, sharedName, toneOf } from '../metric';
-import { isMissing } from '../model';
+import { isMissing, titleOf } from '../model';
 import { Bar, Card, Chip, ExternalText, FileButton, Heading, Link } from '../parts/elements';
 import { MaskedChip } from '../parts/privacy';
 import { InvitedSites } from '../parts/sites';
 import { Table, useFirstRows } from '../parts/tables';
+import { newRun } from '../route';
+import { Ways } from '../starting/ways';
 import { MAX_RUNS } from './compare';
 import { Invitation } from './train';
 
@@ -32,6 +33,7 @@ export function RunsPage(): JSX.Element {
   const lines = [...(model.runList ?? [])].reverse();
   const [shown, more] = useFirstRows(lines, MAX_RUNS_LISTED, 'runs');
   const files = [...model.opened].filter(([, run]) => run.feed === null && !isMissing(run));
+  const isEmpty = model.runList?.length === 0;
   const hasFurther = lines.some(({ further }) => further !== '');
   const metric = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => kind)));
   const toggle = (run: string): void =>
@@ -41,19 +43,32 @@ export function RunsPage(): JSX.Element {
       <Heading title="Runs">
         <span class="actions">
           {chosen.length > 0 && (
-            <Link to={{ view: 'compare', runs: chosen }} class="button">
+            <Link to={{ view: 'compare', runs: chosen }} class="button quiet">
               Compare {quantity(chosen.length, 'runs')}
             </Link>
           )}
-          <NewRunButton />
+          <FileButton label="Open a recording" accept=".jsonl,.gz" onChoose={(files) => void model.openFiles(files)} />
+          {model.hasRole('admin') && (
+            <Link to={newRun()} class="button">
+              New run
+            </Link>
+          )}
         </span>
       </Heading>
       {lines.length > 0 && (
-        <section class="card" aria-label="Runs">
+        <section class="card run-list" aria-label="Runs">
           <Table
             label="Runs"
             class="runs"
-            head={[wide(null), 'Run', 'Status', wide('Rounds'), metric, wide('Users'), 'Started']}
+            head={[
+              wide(null),
+              'Run',
+              { text: 'Status', class: 'run-state' },
+              wide('Rounds'),
+              { text: metric, class: 'run-score' },
+              wide('Learns from'),
+              wide('Started'),
+            ]}
           >
             {shown.map((line) => (
               <Line
@@ -69,20 +84,16 @@ export function RunsPage(): JSX.Element {
           {more}
         </section>
       )}
+      {isEmpty && <NoRuns />}
       <InvitedSites />
-      {model.runList?.length === 0 && model.sites.length === 0 && (
-        <div class="columns">
-          <NoRuns />
-          {model.clients !== null && <Devices clients={model.clients} />}
-        </div>
-      )}
+      {isEmpty && model.sites.length === 0 && model.clients !== null && <Devices clients={model.clients} />}
       {model.runList === null && model.link.state === 'connecting' && <p class="lead">Loading the runs …</p>}
       {files.length > 0 && (
         <Card title="Opened recordings">
           <ul class="plain">
             {files.map(([run, { playback }]) => (
               <li key={run}>
-                <Link to={{ view: 'run', run }}>{run}</Link>{' '}
+                <Link to={{ view: 'run', run }}>{titleOf(run)}</Link>{' '}
                 {playback.view.simulated !== null && <Chip kind="simulated">simulated</Chip>}{' '}
                 {playback.view.has.budget && <MaskedChip />}
               </li>
@@ -90,7 +101,9 @@ export function RunsPage(): JSX.Element {
           </ul>
         </Card>
       )}
-      <OpenFile />
+      <p class="lead">
+        Drop a recording of <code>fedbus demo</code> or <code>fedbus record</code> here to view it. It is not uploaded.
+      </p>
     </>
   );
 }
@@ -133,13 +146,13 @@ function Line(props: {
         </small>
       </th>
       <td>
-        <Chip kind={status}>{status}</Chip>
+        <Status line={line} />
       </td>
       <td class="progress wide">
         {!isOpenEnded && <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />}
         {isOpenEnded ? counted(models) : isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}
       </td>
-      <td>
+      <td class="run-score">
         {further !== '' ? (
           <>
             <ExternalText>{metricBy(further, kind).name}</ExternalText>{' '}
@@ -150,12 +163,16 @@ function Line(props: {
           <>
             {traitsOf(kind).quantity && accuracy !== null && `${metric.name} `}
             {metric.text(accuracy)}{' '}
-            {gain !== null && <small data-tone={toneOf(metric, gain)}>{metric.change(gain)}</small>}
+            {gain !== null && (
+              <small class="best" data-tone={toneOf(metric, gain)}>
+                from {metric.text(base)}
+              </small>
+            )}
           </>
         )}
         {best !== null && best !== models && !isFit && (
           <small class="best">
-            best{by}: {roundName(best)}
+            {by ? `chosen by${by}` : 'chosen'}: {roundName(best)}
           </small>
         )}
       </td>
@@ -164,9 +181,11 @@ function Line(props: {
           ? quantity(users, 'sites')
           : line.has_visitors
             ? `${quantity(users, 'visitors')} a round`
-            : counted(users)}
+            : quantity(users, 'users')}
       </td>
-      <td title={new Date(started).toLocaleString()}>{duration((now - Date.parse(started)) / 1000)} ago</td>
+      <td class="wide" title={new Date(started).toLocaleString()}>
+        {timeAgo((now - Date.parse(started)) / 1000)}
+      </td>
     </tr>
   );
 }
@@ -176,30 +195,36 @@ export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' |
   return traitsOf(kind).subject || shortList(classes.map(displayName), classes.length, class_count);
 }
 
-function NewRunButton(): JSX.Element | null {
-  if (!useModel().hasRole('admin')) return null;
-  return (
-    <Link to={{ view: 'new', like: '', data: '' }} class="button">
-      New run
-    </Link>
-  );
+function Status({ line }: { line: RunLine }): JSX.Element {
+  const { clients } = useModel();
+  const needsDevice = line.status === 'running' && !line.has_visitors && !line.is_at_sites;
+  if (needsDevice && clients?.length === 0) return <Chip kind="waiting">waiting for a device</Chip>;
+  return <Chip kind={line.status}>{line.status}</Chip>;
+}
+
+const SECONDS_OF_UNIT = { days: 86_400, hours: 3_600, minutes: 60 };
+
+/** Name only the largest unit, so that the list does not change every second. */
+function timeAgo(seconds: number): string {
+  for (const [unit, size] of Object.entries(SECONDS_OF_UNIT)) {
+    if (seconds >= size) return `${quantity(Math.floor(seconds / size), unit)} ago`;
+  }
+  return 'just now';
 }
 
 function NoRuns(): JSX.Element {
-  const model = useModel();
+  const isAdmin = useModel().hasRole('admin');
   return (
-    <Card title="No runs yet">
-      <p>
-        A run trains one model on the data of many users, round by round.{' '}
-        {model.hasRole('admin')
-          ? 'Start the first one. It takes about a minute.'
-          : 'Runs appear here as soon as an administrator starts one.'}
-      </p>
-      <NewRunButton />
-      <p class="lead">
-        In a terminal: <code>fedbus run start --start-round</code>
-      </p>
-    </Card>
+    <>
+      <div class="welcome">
+        <h2>No runs yet</h2>
+        <p class="lead">
+          A run trains one model with many users.{' '}
+          {isAdmin ? 'Choose how to begin.' : 'It appears here as soon as an administrator starts one.'}
+        </p>
+      </div>
+      {isAdmin && <Ways />}
+    </>
   );
 }
 
@@ -208,12 +233,6 @@ function Devices({ clients }: { clients: readonly ClientLine[] }): JSX.Element {
   const [shown, more] = useFirstRows(clients, MAX_DEVICES_LISTED, 'devices');
   return (
     <Card title="Devices" id="devices" aside={<span class="soft">{counted(clients.length)} connected</span>}>
-      {clients.length === 0 && (
-        <p>
-          A run needs at least one device that trains. <Link to={{ view: 'train' }}>Train in this tab</Link>, or invite
-          others.
-        </p>
-      )}
       <ul class="plain">
         {shown.map(({ client, engine }) => (
           <li key={client}>
@@ -226,20 +245,6 @@ function Devices({ clients }: { clients: readonly ClientLine[] }): JSX.Element {
       </ul>
       {more}
       <Invitation />
-    </Card>
-  );
-}
-
-/** Open recordings from this device. They are not uploaded. */
-function OpenFile(): JSX.Element {
-  const model = useModel();
-  return (
-    <Card title="Open a recording" class="drop">
-      <p class="lead">
-        Drop a recording anywhere on the dashboard to view its run. <code>fedbus record</code> and{' '}
-        <code>fedbus demo</code> write such files. The file is not uploaded.
-      </p>
-      <FileButton label="Choose a file" accept=".jsonl,.gz" onChoose={(files) => void model.openFiles(files)} />
     </Card>
   );
 }

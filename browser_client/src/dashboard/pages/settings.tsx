@@ -1,43 +1,59 @@
 /** All settings of a run, and a link to start another run with them. */
 import type { JSX } from 'preact';
-import { keyOf, meaningOf, settingsOf } from '../../runs/settings_table';
+import { type Flat, keyOf, meaningOf, settingsOf } from '../../runs/settings_table';
 import { runStartOf, useModel, useRunName } from '../context';
 import type { OpenRun } from '../model';
 import { Card, Heading, Link } from '../parts/elements';
 import { Sources } from '../data/choose_data';
+import { CopyBlock } from '../embed/copy_block';
+import { groupOf, labelOf } from '../setting_names';
 
 export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
   const model = useModel();
   const settings = settingsOf(runStartOf(run));
+  const groups = new Set([...settings.keys()].map(groupOf));
   return (
-    <>
+    <div class="one-column">
       <Heading title="Settings">
         <span class="actions">
           {model.hasRole('admin') && run.playback.view.has.labels && !run.playback.view.has.fit && (
-            <Link to={{ view: 'new', like: name, data: '' }}>New run with these settings</Link>
+            <Link to={{ view: 'new', like: name, data: '' }} class="button quiet">
+              New run with these settings
+            </Link>
           )}
         </span>
       </Heading>
-      <Card title="Configuration of this run">
-        <Sources run={run} />
-        <p class="lead">
-          To save these settings as a file for another run: <code>fedbus run show {name} --toml</code>
-        </p>
-        <table class="settings">
-          <tbody>
-            {[...settings].map(([path, value]) => (
-              <tr key={path}>
-                <th scope="row">
-                  {keyOf(path)}
-                  {meaningOf(path, value, settings) && <small>{meaningOf(path, value, settings)}</small>}
-                </th>
-                <td>{value}</td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
-      </Card>
-    </>
+      <Sources run={run} />
+      {[...groups].map((group) => (
+        <Group key={group} title={group} settings={settings} />
+      ))}
+      {run.feed !== null && (
+        <Card title="Save them as a file for another run">
+          <CopyBlock label="command" text={`fedbus run show ${name} --toml`} />
+        </Card>
+      )}
+    </div>
+  );
+}
+
+function Group({ title, settings }: { title: string; settings: Flat }): JSX.Element {
+  const rows = [...settings].filter(([path]) => groupOf(path) === title);
+  return (
+    <Card title={title}>
+      <table class="setting-list">
+        <tbody>
+          {rows.map(([path, value]) => (
+            <tr key={path}>
+              <th scope="row">
+                {labelOf(path)} <code class="wide">{keyOf(path)}</code>
+                <small>{meaningOf(path, value, settings)}</small>
+              </th>
+              <td>{value}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Card>
   );
 }

@@ -68,7 +68,10 @@ function Progress({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean })
       {failed > 0 && <Failures runs={runs} />}
       {sweep.best !== '' && sweep.entries.length > 1 && (
         <p>
-          Best{!hasEnded && !sweep.is_over && ' so far'}: <ExternalText>{sweep.best}</ExternalText>
+          Best{!hasEnded && !sweep.is_over && ' so far'}:{' '}
+          <b>
+            <ExternalText>{sweep.best}</ExternalText>
+          </b>
         </p>
       )}
     </Card>
@@ -95,7 +98,7 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
   // Without settings that vary, only a column of its own can name the central baseline.
   const hasTraining = dimensions.length === 0 && entries.some(({ is_central }) => is_central);
   const head = [
-    ...(hasTraining ? ['training'] : dimensions).map((text) => ({ text, class: 'names-rows' })),
+    ...(hasTraining ? ['training'] : dimensions).map((text) => ({ text: capital(text), class: 'names-rows' })),
     ...sweep.headings.map(capital),
     { text: 'Seeds', class: 'seeds' },
   ];

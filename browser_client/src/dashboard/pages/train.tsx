@@ -45,7 +45,7 @@ export function TrainPage(): JSX.Element {
       <Heading title="Take part in training">
         {participation !== null && <Chip kind={participation.state}>{participation.state}</Chip>}
       </Heading>
-      <div class="tools take-part">
+      <div class="card tools take-part">
         <p>
           {open.some((run) => run === model.own.run)
             ? 'This device trains a shared model on your own examples, too, and sends back what it has learned.'
@@ -74,7 +74,7 @@ export function TrainPage(): JSX.Element {
       )}
       {openRuns(model.runList?.filter((line) => line.has_visitors) ?? []).map((run) => (
         <p key={run} class="lead">
-          Run {run} learns from visitors. To get its link: <code>fedbus token create --role train --run {run}</code>
+          <Link to={{ view: 'run', run }}>{run}</Link> learns from visitors, who take part through a link of their own.
         </p>
       ))}
       <Banner id="problem" role="alert">
@@ -264,10 +264,8 @@ export function Invitation(): JSX.Element {
       {created === null ? (
         <>
           <p class="lead">
-            Create a link that lets other devices train. Open it on a phone, or send it to other people. Anyone with the
-            link can watch all runs and download the examples of the simulated users. It does not allow starting or
-            ending runs. Each device can ruin the model of a run, unless you start the run with “Clip to median” at 1.5
-            or with a robust strategy.
+            Let phones or other people train. Anyone with the link can watch all runs, and download the examples of the
+            simulated users.
           </p>
           <button type="button" class="quiet" onClick={() => void invite()}>
             Show a QR code
@@ -279,6 +277,10 @@ export function Invitation(): JSX.Element {
           <p class="lead">
             For up to {created.clients} devices, valid for {created.hours} hours.{' '}
             <a href={created.url}>Open the link</a>
+          </p>
+          <p class="caution">
+            Share it only with people you trust: one device can ruin a model. For strangers, start runs with “Clip to
+            median” at 1.5, or with a robust strategy.
           </p>
         </>
       )}

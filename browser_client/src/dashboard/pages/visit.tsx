@@ -22,7 +22,7 @@ export function VisitPage(): JSX.Element {
   // A dropped photo is no recording.
   useDroppedFiles(() => undefined, null);
   return (
-    <>
+    <div class="visit">
       <Heading title={`Take part in ${visitedRun}`} />
       <Problem>{problem && `This view failed to load: ${problem}. Reload the dashboard.`}</Problem>
       {isAllowed || !openRuns(runList!).includes(visitedRun!) ? (
@@ -35,6 +35,6 @@ export function VisitPage(): JSX.Element {
       ) : (
         <OwnConsent runs={[visitedRun!]} offer={offer} own="examples" />
       )}
-    </>
+    </div>
   );
 }

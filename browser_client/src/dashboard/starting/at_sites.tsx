@@ -9,7 +9,7 @@ import { CopyBlock } from '../embed/copy_block';
 import { Chip, Heading, Link } from '../parts/elements';
 import { useDraft } from './drafts';
 import { Field, Options } from './fields';
-import { inviteCommand, type SiteData, startCommands } from './site_commands';
+import { inviteCommand, startCommands } from './site_commands';
 import { stateAt, Step } from './steps';
 
 const Form = record({ names: text(), data: literal('table', 'texts', 'photos'), column: text() });
@@ -45,7 +45,7 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
           <Joined sites={invited} />
         </Step>
         <Step title="Start the run" state={stateAt(3, current)}>
-          <Options<SiteData>
+          <Options
             label="The sites have"
             options={DATA}
             chosen={form.data}

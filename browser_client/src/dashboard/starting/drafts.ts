@@ -3,7 +3,7 @@ import { useLayoutEffect, useState } from 'preact/hooks';
 import { type Check, parseJson } from '../../schemas/checks';
 
 /** Like `useState`, but the tab keeps the value under `key`, which must not change. */
-export function useDraft<T>(key: string, check: Check<T>, initial: T): readonly [T, (value: T) => void] {
+export function useDraft<T>(key: string, check: Check<T>, initial: NoInfer<T>): readonly [T, (value: T) => void] {
   const storageKey = `fedbus.${key}`;
   const [value, setValue] = useState(() => {
     try {

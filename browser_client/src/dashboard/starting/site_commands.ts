@@ -6,7 +6,7 @@ const MODELS = {
   texts: '--model sentence-transformers/all-MiniLM-L6-v2 --strategy class-sums',
   photos: '--model facebook/dinov2-small --strategy class-sums',
 };
-export type SiteData = keyof typeof MODELS;
+type SiteData = keyof typeof MODELS;
 
 /** Return a text as one word of a POSIX shell. */
 const quoted = (text: string): string => (/^[\w.,:/-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);

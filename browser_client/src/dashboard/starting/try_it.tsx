@@ -9,6 +9,7 @@ import { ChooseData } from '../data/choose_data';
 import { UploadedData, usePreparedData } from '../data/preparation';
 import { CopyBlock } from '../embed/copy_block';
 import { Banner, Card, Heading, Problem } from '../parts/elements';
+import { groupTitle } from '../setting_names';
 import { forgetDraft, useDraft } from './drafts';
 import { CHECK_AFTER_MS, Field, Fold, hasAny, NameField } from './fields';
 
@@ -219,7 +220,7 @@ function Form(props: {
         </div>
         {[...new Set(advanced.map(({ group }) => group))].map((group) => (
           <fieldset class="field-group" key={group}>
-            <legend>{group}</legend>
+            <legend>{groupTitle(group)}</legend>
             <div class="fields">{advanced.filter((setting) => setting.group === group).map(row)}</div>
           </fieldset>
         ))}
