@@ -15,7 +15,7 @@ from fedbus.agents.tools.cli.run_list import update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import awaited
 from fedbus.agents.tools.exports.exporter import round_metrics, settled
 from fedbus.results import report_of
-from tests.builders import RUN
+from tests.builders import RUN, planned
 from tests.unit.agents.tools.cli.test_watch_view import drawn
 from tests.vectors.visitor_views import KINDS, UNTRUE, model_of, visit, waiting, with_visitors
 
@@ -71,6 +71,7 @@ def test_after_going_back_the_shared_model_is_the_result():
     final = report_of(case.view, None).final
     assert (final.model_sha256, final.accuracy) == (model_of(2).sha256, 0.8)
     case.add(RoundStarted(run=RUN, round=7, base_model=model_of(1)))
+    case.add(planned(2, 2, round=7).model_copy(update={"base_model": model_of(1)}))
     for stored in case.stream.events:
         update_summaries(summaries, stored)
     assert (summaries[RUN].accuracy, summaries[RUN].models, summaries[RUN].code) == (0.6, 4, None)

@@ -28,6 +28,7 @@ class RunContents(TaskTraits):
         backdoor: evaluations measure the backdoor of an attack.
         visitors: rounds have places, which wait for visitors as long as it takes.
         fit: the model comes from sums. The run ends when it has converged, and only its last model counts.
+        sums: updates are sums, of a fit or of classes, so there are no training steps and no clipping.
     """
 
     labels: bool = True
@@ -39,6 +40,7 @@ class RunContents(TaskTraits):
     backdoor: bool = False
     visitors: bool = False
     fit: bool = False
+    sums: bool = False
 
     @property
     def evaluations(self) -> bool:
@@ -78,4 +80,5 @@ def contents_of(started: RunStarted) -> RunContents:
         backdoor=config.attack is not None and config.attack.kind == "backdoor",
         visitors=config.visitors is not None,
         fit=config.fit is not None,
+        sums=config.fit is not None or config.has_class_sums,
     )

@@ -122,7 +122,8 @@ class RunSummary(RunPhase):
         choice.fold(data)
         if isinstance(data, ModelEvaluated):
             self._scores |= {it.round: it.reported if self.has_stop_rule else it.score for it in rounds_in(data)}
-        if self._scores:
+        # A reader that skips the events of rounds gets the newest score.
+        if self._scores and self.models:
             self.evaluated, self.score = choice.round, self._scores.get(choice.round)
 
     @property

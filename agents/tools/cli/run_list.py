@@ -183,6 +183,8 @@ def run_show(
         rows = asyncio.run(_visitor_rows(summary, rows))
     if config.fit:
         rows = _fit_rows(summary, rows)
+    if summary.has.sums:
+        rows = {name: value for name, value in rows.items() if name.partition(".")[0] != "training"}
     table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
     table.add_column(style="dim")
     table.add_column(overflow="fold")
@@ -218,10 +220,9 @@ def _real_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
 
 def _fit_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Return the rows of a fit, without the settings that it does not use."""
-    unused = {"best", "best_by", "strategy", "training", "class means", summary.has.metric.name}
+    unused = {"best", "best_by", "strategy", "class means", summary.has.metric.name}
     rows["models"] = str(summary.models)
     rows["scores"] = measures_text(summary.score) if summary.score else "none"
-    unused |= {name for name in rows if name.startswith("training.")}
     return {name: value for name, value in rows.items() if name not in unused}
 
 

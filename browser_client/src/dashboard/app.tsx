@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { ModelContext, RunName, useLoaded, useModel } from './context';
 import { asSentence, counted, percent } from './format';
-import { FILE_SUFFIX, type GatewayLink, isMissing, type Model, type OpenRun } from './model';
+import { FILE_SUFFIX, type GatewayLink, isMissing, type Model, type OpenRun, titleOf } from './model';
 import { AuditPage } from './pages/audit';
 import { ComparePage } from './pages/compare';
 import { EventsPage } from './pages/events';
@@ -131,7 +131,7 @@ function RunRoute({ route }: { route: Extract<Route, { run: string }> }): JSX.El
   const run = useModel().run(route.run);
   if (isMissing(run)) {
     return (
-      <Notice title={route.run}>
+      <Notice title={titleOf(route.run)}>
         {run.feed === null
           ? 'The opened files contain no run with this name.'
           : route.run.endsWith(FILE_SUFFIX)
@@ -144,7 +144,7 @@ function RunRoute({ route }: { route: Extract<Route, { run: string }> }): JSX.El
   if (!isRead || view.started_at === null) {
     return (
       <>
-        <Heading title={route.run} />
+        <Heading title={titleOf(route.run)} />
         <p class="lead" role="status">
           Loading the run …
           {entries.length > 1_000 && <span aria-live="off"> {counted(entries.length)} events so far</span>}

@@ -33,6 +33,8 @@ export const BEFORE_START = {
   visitors: false,
   /** The model comes from sums. The run ends when it has converged, and only its last model counts. */
   fit: false,
+  /** Updates are sums, of a fit or of classes, so there are no training steps and no clipping. */
+  sums: false,
 };
 export type RunContents = Readonly<typeof BEFORE_START>;
 
@@ -46,6 +48,7 @@ export const contentsOf = ({ config, simulated }: DataOf<'fedbus.run.started'>):
   ...(config.protection && { user_figures: false, budget: true, helpers: config.protection.helpers }),
   backdoor: config.attack?.kind === 'backdoor',
   fit: config.fit !== null,
+  sums: config.fit !== null || config.strategy === 'class-sums',
 });
 
 /** Return true if an evaluation follows each model. */

@@ -93,6 +93,7 @@ export function settingsOf(start: RunStart | null): Flat {
     !(all.has('sites') && NOT_AT_SITES.test(name)) &&
     !(all.has('visitors.places') && NOT_WITH_VISITORS.test(name)) &&
     !(all.has('fit') && NOT_IN_FITS.has(name.split('.')[0]!)) &&
+    !(all.get('strategy') === 'class-sums' && name.startsWith('training.')) &&
     !(all.has('code_digest') && NOT_IN_CODE.test(name)) &&
     (labeller === undefined || (labellersOf.get(name)?.includes(labeller) ?? true));
   // A config without a task type is for images, the only examples that are augmented.

@@ -133,12 +133,12 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         {view.has.quantity && !lacksScores && (
           <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
         )}
-        <VisitorScore view={view} round={number} />
+        {!view.has.held_out && <VisitorScore view={view} round={number} />}
         <VisitorCounts view={view} round={number} />
         {view.has.user_figures && !view.visitors && (
           <Figure value={round.trained_images} label={processedLabel(runStartOf(run))} />
         )}
-        {view.has.budget && !view.has.fit && (
+        {view.has.budget && !view.has.sums && (
           <>
             <Figure
               value={round.privacy === null ? '–' : epsilonText(round.privacy.epsilon)}
@@ -157,7 +157,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           <Card title="Updates">
             <RoundProgress run={run} round={round} />
             <UserGrid run={run} round={round} />
-            {round.learning_rate !== null && !view.has.fit && !settingsOf(runStartOf(run)).has('code_digest') && (
+            {round.learning_rate !== null && !view.has.sums && !settingsOf(runStartOf(run)).has('code_digest') && (
               <p class="lead">{learningRateText(round.learning_rate)}</p>
             )}
             {cost !== undefined && (

@@ -120,8 +120,8 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
       )}
       {sections > 1 && (
         <div class="columns">
-          {update !== null && has.user_figures && has.labels && !has.fit && <Training update={update} />}
-          {task.norm !== null && !has.fit && <Norm task={task} round={round} />}
+          {update !== null && has.user_figures && has.labels && !has.sums && <Training update={update} />}
+          {task.norm !== null && !has.sums && <Norm task={task} round={round} />}
         </div>
       )}
       {sections > 2 && (

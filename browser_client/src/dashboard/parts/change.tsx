@@ -19,7 +19,9 @@ export function Change({ metric, label, value = null, before = null, against }: 
       value={
         <>
           {metric.text(value)}{' '}
-          {change !== null && <small data-tone={toneOf(metric, change)}>{metric.change(change)}</small>}
+          {change !== null && (
+            <small data-tone={toneOf(metric, change)}>{change === 0 ? '±0' : metric.change(change)}</small>
+          )}
         </>
       }
       label={against === undefined ? label : `${label}, against ${against}`}

@@ -208,7 +208,7 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
       aside={
         <Choice
           label="Model"
-          options={{ base: 'Base model', updated: 'Latest model' }}
+          options={{ base: 'Base model', updated: 'Trained model' }}
           chosen={model}
           onChoose={setModel}
         />

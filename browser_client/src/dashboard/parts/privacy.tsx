@@ -44,7 +44,7 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
           <dl class="figures small">
             {spent !== null && <Figure value={String(terms!.delta)} label="δ" />}
             <Figure value={terms === null ? NONE : String(terms.noise)} label="noise multiplier" />
-            {!view.has.fit && <Figure value={norm === null ? NONE : toSignificant(norm)} label="clip norm" />}
+            {!view.has.sums && <Figure value={norm === null ? NONE : toSignificant(norm)} label="clip norm" />}
             <Figure value={`≥ ${counted(min_users)}`} label="users in a sum" />
           </dl>
           <Helpers view={view} protection={protection} />

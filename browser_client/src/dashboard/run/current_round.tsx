@@ -64,6 +64,8 @@ export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }
   const now = useModel().timeOf(run.playback);
   const received = countedUpdates(round);
   const left = round.ended_at === null && round.has.labels ? timeLeft(run.playback.view, now).round : null;
+  // The pages of the run and of the round give the reason further up.
+  const hasFailed = round.failed && !round.isDropped;
   const rejected = rejectedTasks(round).length;
   return (
     <>
@@ -81,9 +83,10 @@ export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }
           </>
         )}
         {left !== null && ` · ${about(left)} to go`}
-        {round.ended !== '' && (
+        {hasFailed && ' · failed'}
+        {round.ended !== '' && !hasFailed && (
           <>
-            {round.isDropped ? ' · dropped: ' : round.failed ? ' · failed: ' : ' · closed: '}
+            {round.isDropped ? ' · dropped: ' : ' · closed: '}
             <ExternalText>
               {round.ended === 'all' && !round.has.labels && received < round.users
                 ? 'no further update was awaited'

@@ -43,7 +43,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const reported = has.held_out || view.base !== null ? reportedCriteria(view) : ([] as string[]);
   const named = reported.filter(isNamed);
   const hasExamples = has.user_figures && !visitors && !has.fit;
-  const hasEpsilon = has.budget && !has.fit;
+  const hasEpsilon = has.budget && !has.sums;
   const head = [
     'Round',
     further !== null && capital(metricBy(further, view.kind).name),
@@ -84,7 +84,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
     },
     hasEpsilon && 'ε so far',
     'Duration',
-    mayUndo && { text: null },
+    mayUndo && { text: null, class: 'undo' },
   ];
   const row = (round: RoundView): JSX.Element => {
     const seconds = roundSeconds(round);

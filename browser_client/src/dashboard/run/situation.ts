@@ -1,5 +1,5 @@
 /** Decide what the top of a run's page says: whether the run works, and what its owner has to do. */
-import { about, duration } from '../../runs/durations';
+import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
 import { absentHelpers } from '../../runs/privacy';
 import { problemOf } from '../../runs/real_users';
@@ -51,7 +51,7 @@ export function situationOf(view: RunView, presence: Presence): Situation {
   }
   if (heldBackText(view) !== '') {
     const text = `${heldBackText(view)} Pages keep ${modelName(view.visitors!.shared_round)}.`;
-    return { tone: 'waiting', title, text, step: 'see-rounds' };
+    return { tone: 'waiting', title: 'Pages do not get the newest model', text, step: 'see-rounds' };
   }
   const troubles = siteTroubles(view, presence);
   if (troubles.length > 0) {
@@ -121,7 +121,7 @@ function ending(view: RunView): Situation {
   if (view.status === 'cancelled') {
     return { tone: 'stopped', title: `The run was cancelled ${after}`, text: view.reason, step };
   }
-  const took = duration(secondsBetween(view.started_at, view.finished_at)!);
+  const took = formatSeconds(secondsBetween(view.started_at, view.finished_at)!);
   // The reason of a fit only repeats the title.
   const sentences = view.reason === '' || view.has.fit ? [] : [asSentence(view.reason)];
   sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);

@@ -40,9 +40,10 @@ export function RoundUndo(props: { view: RunView; round: RoundView; commands: Co
   const { view, commands } = props;
   const { round, model } = props.round;
   const { choice, removable } = view.visitors!;
+  const isInUse = round === choice.round && round === choice.newest;
   return (
     <>
-      {model !== null && round !== choice.round && (
+      {model !== null && !isInUse && (
         <UseModel round={round} commands={commands}>
           Use this model
         </UseModel>

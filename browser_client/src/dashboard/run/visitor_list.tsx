@@ -36,7 +36,7 @@ export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
       <Table
         label="Visitors"
         class="rounds"
-        head={['Visitor', 'Examples', classes && 'Corrections', mayTakeOut && { text: null }]}
+        head={['Visitor', 'Examples', classes && 'Corrections', mayTakeOut && { text: null, class: 'undo' }]}
       >
         {shown.map(({ visitor, examples, corrections, isRemovable, isOut }) => (
           <tr key={visitor}>

@@ -18,7 +18,10 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   const [isNew] = useState(totals.size === 0);
   const { head, parent } = choice.models.get(choice.round)!;
   const isOpen = run.feed !== null && isLive && view.finished_at === null;
-  const targets = new Set(choice.round === 0 ? [] : [parent, 0]);
+  // Learning continues from a model that is held back, so the way back leads to the one that pages have.
+  const isHeldBack = heldBackText(view) !== '';
+  const previous = isHeldBack ? choice.round : parent;
+  const targets = new Set(isHeldBack || choice.round > 0 ? [previous, 0] : []);
   const buttons = commands.isAllowed && (
     <div class="tools">
       {[...targets].map((round) => (
@@ -39,11 +42,11 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
           ? heldBackText(view) || 'A new model is held back if it is clearly worse on the held-out examples.'
           : 'Without held-out examples, they get every new model, also a worse one.'}
       </p>
-      {isOpen && !commands.isAllowed && choice.round > 0 && (
+      {isOpen && !commands.isAllowed && targets.size > 0 && (
         <p class="lead">
           To go back:{' '}
           <code>
-            fedbus round start {view.run} --from {parent}
+            fedbus round start {view.run} --from {previous}
           </code>
         </p>
       )}

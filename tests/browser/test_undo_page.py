@@ -1,0 +1,61 @@
+"""The buttons that repair the model of a run with class sums."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from playwright.async_api import Browser, expect
+
+from fedbus.bus.schemas.tokens import new_token
+from tests.broker.gateway import test_undo
+from tests.broker.gateway.test_undo import Shop
+from tests.broker.gateway.test_visitors import Site
+from tests.browser.system import whole_system
+from tests.browser.test_dashboard import AXE, problems_of
+
+pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
+colours = test_undo.colours
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def shop(tmp_path: Path, client_page: Path, colours: Path) -> AsyncIterator[Shop]:
+    token, record = new_token("train", run="birds")
+    async with whole_system(tmp_path, client_page) as system:
+        await system.bus.tokens.put(record)
+        async with system.gateway(heartbeat_s=60) as url:
+            yield Shop(Site(system, url, "birds", token), colours)
+
+
+async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: Browser, shop: Shop) -> None:
+    await shop.start(2)
+    page = await chromium.new_page(viewport={"width": 390, "height": 800})
+    await page.goto(f"{shop.site.url}/#/runs/birds?token={await shop.token('admin')}")
+    status, pages = page.locator("#run-status"), page.locator("#visitors")
+    await status.get_by_role("button", name="Get the code").click()
+    await expect(page.locator("#embed-form")).to_be_in_viewport()
+
+    for name in ("ann", "ann", "bob", "eve", "cy"):
+        await shop.answer(name, lies=name == "eve")
+    await expect(status).to_contain_text("Round 2 is held back")
+    await expect(pages).to_contain_text("Pages get the model of round 1. It rests on 4 answers.")
+    await expect(page.locator(".leading dd")).to_have_text("100.0%")
+    first_round = page.locator("#rounds tbody tr").last
+    await expect(first_round).to_contain_text("2 / 2")
+    await page.evaluate(AXE.read_text())
+    assert await problems_of(page) == []
+
+    liar = page.locator("#visitor-list tr", has_text="eve")
+    await liar.get_by_role("button", name="Take out").click()
+    await expect(liar).to_contain_text("taken out")
+    await expect(pages).to_contain_text("It rests on 6 answers.")
+    await first_round.get_by_role("button", name="Take out").click()
+    await expect(pages).to_contain_text("It rests on 2 answers.")
+    await pages.get_by_role("button", name="Go back").click()
+    await expect(pages).to_contain_text("It rests on 6 answers.")
+    await first_round.get_by_role("button", name="Use this model").click()
+    await expect(first_round).to_contain_text("on pages")
+    await shop.site.model_when(lambda model: model.round == 1)
+    await page.close()
