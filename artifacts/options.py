@@ -11,6 +11,8 @@ from fedbus.artifacts.errors import ExportError, TrainModeError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, OptimizerKind, ReducedAs
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 
+TEXT_MODEL = "sentence-transformers/all-MiniLM-L6-v2"
+"""Text encoder that hints suggest."""
 FEW_PHOTOS_MODEL = "timm/mobilenetv3_small_100.lamb_in1k"
 """Small image model on the Hugging Face hub whose new head learns from few photos. It needs no package timm."""
 LORA_SCALE = 2.0

@@ -103,7 +103,7 @@ class Fedbus:
                 its newest model is used.
             data: Photos, a table or texts, or the result of ``fedbus.prepare`` or its folder. By default, the run
                 trains on the sample. Without the settings ``users`` and ``examples_per_user``, they fit the data.
-            model: A pretrained image classifier for photos, as in the setting ``sources.model``, a folder that
+            model: A pretrained model for photos or texts, as in the setting ``sources.model``, a folder that
                 ``fedbus artifacts build`` has written, or the result of ``Dataset.suggest_model``, which is the
                 default.
 

@@ -15,13 +15,11 @@ from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME, POOLING_KEY
 from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.model_input import pixels_warning
 from fedbus.artifacts.model_specs import TextClassifierSpec
-from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL, BuildOptions
 from fedbus.data.class_descriptions import DescribedClasses
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
 """Image classifier that commands and the dashboard suggest. It knows the 1,000 classes of ImageNet."""
-TEXT_MODEL = "sentence-transformers/all-MiniLM-L6-v2"
-"""Text encoder that hints suggest."""
 TRAINED_PART: Final = "head"
 """The trained part. All layers before it run only once for each photo."""
 FROZEN_DTYPE: Final = "int8"

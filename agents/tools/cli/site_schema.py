@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.real_users import WITHHELD, SiteState
 from fedbus.agents.runtime.run_control.site_lookup import site_states, with_invited
 from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
 from fedbus.agents.tools.cli.token_options import for_researchers
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.wording import listed, one_line, some_of
 
@@ -82,7 +84,7 @@ async def schema(
     lines += [f"conflict: {each}" for each in conflicts[:_SHOWN_CONFLICTS]]
     if len(conflicts) > _SHOWN_CONFLICTS:
         lines.append(f"and {len(conflicts) - _SHOWN_CONFLICTS:,} more conflicts")
-    model = f" --model {'linear' if event else 'additive'}" if dataset.table else ""
+    model = _model_options(dataset)
     names = ",".join(sites) if sites else "all"
     start = f"fedbus run start --name NAME --sites {names} --like {out}{model} --start-round"
     if dataset.table and not event:
@@ -100,6 +102,15 @@ def _print_withheld(states: list[SiteState]) -> None:
     for each in states:
         if each.withheld:
             typer.echo(f"the newest summary of {each.site} {WITHHELD[each.withheld]}")
+
+
+def _model_options(dataset: DatasetManifest) -> str:
+    """Return the options of ``run start`` for the model that suits these data, after a blank."""
+    if dataset.table:
+        return f" --model {'linear' if dataset.table.event else 'additive'}"
+    if dataset.image:
+        return f" --model {FEW_PHOTOS_MODEL} --strategy {CLASS_SUMS}"
+    return f" --model {TEXT_MODEL} --strategy {CLASS_SUMS}" if dataset.vocabulary else ""
 
 
 def _label_in_words(dataset: DatasetManifest) -> str:

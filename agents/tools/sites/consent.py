@@ -118,7 +118,7 @@ def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) ->
         yield "learning_rate"
     if (spec.control or task.state) and not expected.has_control:
         yield "state"
-    if spec.sums and not started.config.fit:
+    if spec.sums and not started.config.sends_sums:
         yield "sums"
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
@@ -34,14 +35,17 @@ class GraphLearner:
         self.sizes = len(training.labels), len(held_out.labels)
         self._labels, self._tensors = tuple(training.labels.tolist()), manifest.trainable
         self._type, choice = open_task_type(run.started.config.kind, manifest.model), choose(offered=manifest.offered)
-        files = {role: run.file_of(file.ref) for role, file in choice.files(manifest).items()}
-        self._engine = open_remembering(manifest, files, choice=choice)
+        self._files = {role: run.file_of(file.ref) for role, file in choice.files(manifest).items()}
+        self._engine = open_remembering(manifest, self._files, choice=choice)
         self._scorer = HeldOutScorer(
             self._engine, self._type, held_out.examples, held_out.labels, classes=run.dataset.classes
         )
-        # Frozen layers can take minutes. The engine remembers their results, and the site can stop here.
-        for example in training.examples if self._engine.has_frozen_layers else ():
-            run.check()
+        self._pass_frozen_layers(run.check)
+
+    def _pass_frozen_layers(self, check: Callable[[], None]) -> None:
+        """Let the engine remember the features. That can take minutes, and the site can stop here."""
+        for example in self.examples[0].examples if self._engine.has_frozen_layers else ():
+            check()
             self._engine.features(self._type.inputs(example[None]))
 
     def train(self, parameters: Vector, task: LocalTask) -> Trained:

@@ -132,7 +132,7 @@ class LocalTask:
 class Trained(NamedTuple):
     """The trained minus the given parameters, the number of examples, and any new state and metrics.
 
-    A fit has ``sums`` in fixed point, and an empty delta.
+    A fit and a run with class sums have ``sums`` in fixed point, and an empty delta.
     """
 
     delta: Vector

@@ -62,7 +62,7 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
             hint=hint if wanted else "join without --code, or ask the coordinator to start the run with it",
         )
     fit = run.started.config.fit
-    if fit and source:
+    if run.started.config.sends_sums and source:
         raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join without --code")
     if adds_noise(setup, run):
         from fedbus.agents.tools.sites.private.learner import NoisyLearner
@@ -72,6 +72,10 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
         from fedbus.agents.tools.sites.fits.learner import FitLearner
 
         return FitLearner(setup, run, fit)
+    if run.started.config.has_class_sums:
+        from fedbus.agents.tools.sites.head_learner import HeadLearner
+
+        return HeadLearner(setup, run)
     # The graph cannot evaluate for `load`, which may train on the examples that fedbus would hold out.
     if source and "load" in source.functions:
         return CodeLearner(setup, run, source)
@@ -92,8 +96,12 @@ def participant_with(setup: SiteSetup, run: SiteRun, learner: Learner) -> Partic
         from fedbus.agents.tools.sites.private.learner import NoisyParticipant
 
         return NoisyParticipant(setup, run, learner)
-    if not run.started.config.fit:
-        return Participant(setup, run, learner)
-    from fedbus.agents.tools.sites.fits.learner import FitParticipant
+    if run.started.config.fit:
+        from fedbus.agents.tools.sites.fits.learner import FitParticipant
 
-    return FitParticipant(setup, run, learner)
+        return FitParticipant(setup, run, learner)
+    if run.started.config.has_class_sums:
+        from fedbus.agents.tools.sites.head_learner import HeadParticipant
+
+        return HeadParticipant(setup, run, learner)
+    return Participant(setup, run, learner)

@@ -20,7 +20,7 @@ _DESCRIBED_ELSEWHERE = frozenset({"code_digest", "images_per_user", "kind", "lab
 _UNUSED_OR_LONG = ("training.augmentation.", "quorum.grace_s", "quorum.extensions")
 """The tables of angles and scales for augmented photos, and deadlines that sites do not have."""
 _OF_FITS = ("sites", "quorum.", "protection.", "skip_alone", "row_epsilon", "share_noise")
-"""The beginnings of the only settings that a fit follows."""
+"""The beginnings of the only settings that a model from sums follows."""
 
 
 def describe_study(run: SiteRun) -> list[str]:
@@ -71,6 +71,8 @@ def model_line(run: SiteRun) -> str:
     model = f"{quoted(run.manifest.name)} with {size} (digest {started.artifacts.sha256[:SHOWN_DIGEST]})"
     if code_digest := started.config.code_digest:
         return f"model: {model}, trained by the site's own code (digest {code_digest[:SHOWN_DIGEST]})"
+    if started.config.has_class_sums:
+        return f"model: {model}, solved from class sums; the site runs an encoder from the coordinator"
     return f"model: {model}, trained by a graph from the coordinator"
 
 
@@ -80,7 +82,7 @@ def settings_line(config: RunConfig) -> str:
     if not config.code_digest:
         # The task type decides the batch size if the settings leave it open.
         settings["training.batch_size"] = config.steps.batch_size
-    if config.fit:
+    if config.sends_sums:
         settings = {name: value for name, value in settings.items() if name.startswith(_OF_FITS)}
     with_values = [name for name, value in settings.items() if value is not None]
     names = [name for name in with_values if not name.startswith(_UNUSED_OR_LONG)]

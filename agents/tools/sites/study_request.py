@@ -154,11 +154,20 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
     if config.fit:
         update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
+    elif config.has_class_sums:
+        update = (
+            f"for each class with at least {count_of(terms.setup.min_count, 'example')}, their number and the sum of "
+            "their vectors from the encoder; over all these vectors, the total length and the sums of products (the "
+            "Gram matrix)"
+        )
     elif config.strategy == SCAFFOLD:
         update = "the change of all trained parameters, and its control variate"
     else:
         update = "the change of all trained parameters"
-    yield f"sends up to {count_of(config.rounds, 'time')}: {update}"
+    times = "once" if config.rounds == 1 else f"up to {config.rounds:,} times"
+    yield f"sends {times}: {update}"
+    if config.has_class_sums:
+        yield _revealed_line(run)
     if terms.setup.keeps_scores:
         yield "scores: stay at the site"
         return
@@ -169,6 +178,17 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
     if config.fit:
         yield "sends with the last scores: predicted and observed means in groups of held-out rows"
+
+
+def _revealed_line(run: SiteRun) -> str:
+    """Say what class sums tell. The Gram matrix of fewer vectors than features spans exactly these vectors."""
+    features = run.manifest.trainable[0].shape[-1]
+    return (
+        "reveals: how frequent each class is, and its average content. If a Gram matrix has fewer than about "
+        f"{features:,} examples, it exposes their vectors: whoever has it can test whether a given example is among "
+        "them, find its class, and may reconstruct content. With more, unusual examples can still stand out, and a "
+        "crafted encoder can single out any"
+    )
 
 
 def _mask_line(terms: SiteTerms, started: RunStarted) -> str:

@@ -1,0 +1,73 @@
+"""Answer a run with class sums at a site, and solve the head that the site would have alone."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import numpy as np
+
+from fedbus.agents.core.learning.class_sums import ClassSums
+from fedbus.agents.core.learning.features import UserFeatures
+from fedbus.agents.core.learning.task import NO_DELTA
+from fedbus.agents.core.rounds.class_sum_settings import head_shape
+from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, UserSums
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.runtime.run_control.head_start import first_memory
+from fedbus.agents.tools.sites.graph_learner import GraphLearner
+from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.agents.tools.sites.participant import Participant
+from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
+from fedbus.bus.schemas.values import Ref
+
+_EXAMPLES_AT_ONCE = 32
+"""Number of examples between two checks whether the site stops."""
+
+
+class HeadLearner(GraphLearner):
+    """A ``Learner`` that sends class sums. They depend on nothing in a task, so a second task learns nothing new."""
+
+    def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
+        if not isinstance(run.manifest, ArtifactManifest):
+            raise SiteProblemError("failed", "class sums need an encoder, and the run has none")
+        self._run = run
+        self._manifest = run.manifest
+        self._shape = head_shape(run.started.config, run.manifest)
+        super().__init__(setup, run)
+
+    def _pass_frozen_layers(self, check: Callable[[], None]) -> None:
+        """Add up the features of the training examples. Without a class of ``--min-count``, the sums stay zeros."""
+        count = len(self._labels) if self._has_full_class else 0
+        if count > MAX_WEIGHT:
+            message = f"this site has {count:,} training examples, and class sums take up to {MAX_WEIGHT:,}"
+            raise SiteProblemError("too_large", message, hint="join with a sample of them")
+        self._sums = ClassSums.read(np.zeros(self._shape.sums(with_gram=True)), self._shape)
+        for start in range(0, count, _EXAMPLES_AT_ONCE):
+            check()
+            batch = slice(start, start + _EXAMPLES_AT_ONCE)
+            features = UserFeatures(self._type, self._engine, self.examples[0].examples[batch]).at(slice(None))
+            self._sums += ClassSums.of(features, self._labels[batch], self._shape.classes, with_gram=True)
+
+    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+        """Return the class sums and the Gram matrix. Raise SiteProblemError if the task asks for something else."""
+        if task.spec.sums != self._shape.sums(with_gram=True):
+            hint = "ask the coordinator whether your versions differ"
+            raise SiteProblemError("failed", "the task does not ask for the sums of the run's head", hint=hint)
+        return Trained(NO_DELTA, self.sizes[0], sums=self._sums.integers())
+
+    def head_alone(self) -> Vector:
+        """Return the model that the run would have with no other site."""
+        files = dict(self._files)
+        if tokenizer := self._manifest.files.get(TOKENIZER):
+            files[TOKENIZER] = self._run.file_of(tokenizer.ref)
+        memory = first_memory(self._manifest, files, self._shape).with_total(self._sums, number=1)
+        return memory.model(self._manifest.trainable_count)
+
+
+class HeadParticipant(Participant):
+    """A site in a run with class sums."""
+
+    learner: HeadLearner
+
+    def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
+        sums = self.learner.evaluate(self.learner.head_alone(), self._own_task(number, model, check))
+        return self._score(sums) if isinstance(sums, UserSums) else None
