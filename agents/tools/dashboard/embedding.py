@@ -94,10 +94,13 @@ class Embedding:
         token, record = new_token("train", run=started.run, origins=(origin,), note="from the dashboard", limits=limits)
         await self._runs.as_operator(lambda bus: store_token(bus, record, request.scope[GRANT].person))
         self._driver.access.origins.learn(record)
-        lines = embed_code(page.gateway, token, owner=page.owner.strip(), policy=page.policy.strip())
+        owner, policy = page.owner.strip(), page.policy.strip()
+        lines = embed_code(page.gateway, token, owner=owner, policy=policy)
+        absolute_policy = origin + policy if policy.startswith("/") else policy
         embedded = {
             "html": "\n".join(lines),
             "link": f"{page.gateway}#/train?token={token}",
+            "preview": {"token": token, "owner": owner, "policy": absolute_policy},
             "origin": origin,
             "token_id": record.id,
             "clients": PAGE_CLIENTS,

@@ -81,3 +81,22 @@ async def test_the_command_takes_addresses_of_pages_and_prints_their_code(nats: 
 def test_earlier_gateways_can_read_a_token_without_origins() -> None:
     _, record = new_token("train", run="shop")
     assert "origins" not in record.model_dump_json()
+
+
+async def test_only_administrators_get_code_for_a_page_and_only_for_visitors(bus: Bus, tmp_path: Path) -> None:
+    async with serving(bus, tmp_path) as gateway, reading(gateway) as http:
+
+        async def answer(token: str, path: str = "/runs/shop/pages") -> str:
+            page = {"address": SHOP, "owner": "Shop", "gateway": gateway.url}
+            return (await http.post(path, json=page, headers={"Authorization": f"Bearer {token}"})).text
+
+        async def needs_token() -> bool:
+            return "[token]" in await answer("none")
+
+        assert "would lock you out" in await answer("none")
+        trainer, admin = await granted(bus, "train"), await granted(bus, "admin")
+        await wait_for(needs_token)
+        assert "[role]" in await answer(trainer)
+        assert "[role]" in await answer(trainer, "/visitor-runs")
+        assert "has no visitors" in await answer(admin)
+        assert len(await bus.tokens.all()) == 2

@@ -5,7 +5,7 @@ import { displayName } from '../../runs/details';
 import { record } from '../../schemas/checks';
 import { messageOf } from '../../training/engine';
 import { startLoading, useDroppedFiles, useManifest, useModel } from '../context';
-import { byteSize, counted, percent, quantity, shortList } from '../format';
+import { byteSize, counted, modelText, percent, quantity, shortList } from '../format';
 import type { OpenRun } from '../model';
 import { Bar, Card, FileButton, Problem } from '../parts/elements';
 import { type ChosenFiles, chosenIn, type DataList, dataList, droppedIn } from './upload';
@@ -151,7 +151,7 @@ export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
   const classes = shortList(model.classes.map(displayName));
   return (
     <p id="sources">
-      The model <b>{name}</b> is trained on the data of{' '}
+      {modelText(name)}. It learns from the data of{' '}
       {run.playback.view.visitors ? 'visitors' : quantity(run.playback.view.users, 'users')}.{' '}
       {'vocabulary' in model
         ? `It sorts texts into ${counted(model.classes.length)} classes: ${classes}.`

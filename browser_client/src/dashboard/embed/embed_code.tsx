@@ -1,6 +1,6 @@
 /** The code that puts a run with visitors into the owner's page, with a new token for that page's origin. */
 import type { JSX } from 'preact';
-import { useEffect } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { GatewayApi } from '../../gateway/api';
 import { type Checked, integer, optional, record, text } from '../../schemas/checks';
 import { useModel } from '../context';
@@ -8,12 +8,14 @@ import { FILE_SUFFIX } from '../model';
 import { Problem } from '../parts/elements';
 import { useDraft } from '../starting/drafts';
 import { hasAny, useSubmission } from '../starting/fields';
+import { ClientElement } from './client_element';
 import { CopyBlock } from './copy_block';
 import { mayManage, PageFields, problemsOfPage, useOwnersPage } from './owners_page';
 
 const Embedded = record({
   html: text(),
   link: text(),
+  preview: record({ token: text(), owner: text(), policy: text() }),
   origin: text(),
   token_id: text(),
   clients: integer(1),
@@ -61,7 +63,9 @@ function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; i
 }
 
 function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.Element {
-  const { html, link, origin, token_id, clients, warning, onAnother } = props;
+  const { html, link, origin, token_id, clients, warning, preview, onAnother } = props;
+  // Opening the link would replace the administrator's token for new tabs, so the element is shown here.
+  const [isTrying, setTrying] = useState(false);
   return (
     <>
       <p>
@@ -74,13 +78,20 @@ function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.
         {clients} connections at once. To end it: <code>fedbus token revoke {token_id}</code>
       </p>
       <div class="tools">
-        <a class="button quiet" href={link} target="_blank" rel="noopener">
+        <button type="button" class="quiet" aria-expanded={isTrying} onClick={() => setTrying(!isTrying)}>
           Try it as a visitor
-        </a>
+        </button>
         <button type="button" class="quiet" onClick={onAnother}>
           Code for another site
         </button>
       </div>
+      {isTrying && (
+        <>
+          <ClientElement {...preview} />
+          <p class="lead">Your answers count. Others can try it with this link:</p>
+          <CopyBlock label="link" text={link} />
+        </>
+      )}
     </>
   );
 }

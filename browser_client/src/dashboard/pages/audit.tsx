@@ -4,7 +4,7 @@ import { useMemo } from 'preact/hooks';
 import { fromBase64 } from '../../schemas/bytes';
 import { Audit, type AuditColumn } from '../../schemas/generated/audit';
 import { useLoaded, useModel, useRunName } from '../context';
-import { asSentence, toDecimals } from '../format';
+import { asSentence, capital, toDecimals } from '../format';
 import type { OpenRun } from '../model';
 import { Banner, Card, Chip, ExternalText, Heading, Link, Notice } from '../parts/elements';
 import { ImageCanvas } from '../parts/gallery';
@@ -27,7 +27,7 @@ export function AuditLink({ run, round, user }: AuditProps): JSX.Element | null 
   return (
     <p class="lead" id="audit-link">
       {run.feed === null ? (
-        <Command round={round} user={user} />
+        <Command run={run} round={round} user={user} />
       ) : (
         <Link to={{ view: 'audit', run: name, round, user }} class="button quiet">
           Try to rebuild the images from this update
@@ -37,9 +37,10 @@ export function AuditLink({ run, round, user }: AuditProps): JSX.Element | null 
   );
 }
 
-const Command = ({ round, user }: { round: number; user: string }): JSX.Element => (
+const Command = ({ run, round, user }: AuditProps): JSX.Element => (
   <>
-    To see what this update reveals, run <code>{`fedbus audit-privacy RUN --user ${user} --round ${round}`}</code>.
+    To see what this update reveals, run{' '}
+    <code>{`fedbus audit-privacy ${run.playback.run} --user ${user} --round ${round}`}</code>.
   </>
 );
 
@@ -51,7 +52,7 @@ export function AuditPage({ run, round, user }: AuditProps): JSX.Element {
     return (
       <Notice title={TITLE}>
         {run.feed === null ? (
-          <Command round={round} user={user} />
+          <Command run={run} round={round} user={user} />
         ) : problem === '' ? (
           'The gateway is attacking the update …'
         ) : (
@@ -83,7 +84,7 @@ export function AuditPage({ run, round, user }: AuditProps): JSX.Element {
           <dl>
             {audit.settings.map(([name, value]) => (
               <div key={name}>
-                <dt>{name}</dt>
+                <dt>{capital(name)}</dt>
                 <dd>
                   <ExternalText>{value}</ExternalText>
                 </dd>

@@ -150,7 +150,7 @@ function Line(props: {
       </td>
       <td class="progress wide">
         {!isOpenEnded && <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />}
-        {isOpenEnded ? counted(models) : isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}
+        <span>{isOpenEnded ? counted(models) : isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}</span>
       </td>
       <td class="run-score">
         {further !== '' ? (
@@ -198,7 +198,7 @@ export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' |
 function Status({ line }: { line: RunLine }): JSX.Element {
   const { clients } = useModel();
   const needsDevice = line.status === 'running' && !line.has_visitors && !line.is_at_sites;
-  if (needsDevice && clients?.length === 0) return <Chip kind="waiting">waiting for a device</Chip>;
+  if (needsDevice && clients?.length === 0) return <Chip kind="awaited">waiting for a device</Chip>;
   return <Chip kind={line.status}>{line.status}</Chip>;
 }
 

@@ -72,11 +72,6 @@ export function TrainPage(): JSX.Element {
           <code>fedbus token create --role train</code>
         </Banner>
       )}
-      {openRuns(model.runList?.filter((line) => line.has_visitors) ?? []).map((run) => (
-        <p key={run} class="lead">
-          <Link to={{ view: 'run', run }}>{run}</Link> learns from visitors, who take part through a link of their own.
-        </p>
-      ))}
       <Banner id="problem" role="alert">
         {problem || (participation?.view.problem ?? '')}
       </Banner>
@@ -94,6 +89,12 @@ export function TrainPage(): JSX.Element {
             </Card>
           )}
           {consent}
+          {openRuns(model.runList?.filter((line) => line.has_visitors) ?? []).map((run) => (
+            <p key={run} class="lead">
+              <Link to={{ view: 'run', run }}>{run}</Link> learns from visitors, who take part through a link of their
+              own.
+            </p>
+          ))}
         </div>
         <div>
           <HowItWorks />

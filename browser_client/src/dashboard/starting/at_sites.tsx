@@ -40,7 +40,7 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
         <Step title="Each site joins" state={stateAt(2, current)}>
           <p class="lead">
             Send each site the <code>fedbus site join</code> command that the invitation prints. It runs that beside its
-            data, and leaves it running. With <code>--ask</code>, it approves everything first.
+            data, and leaves it running. With <code>--ask</code>, it can approve or refuse each study.
           </p>
           <Joined sites={invited} />
         </Step>
