@@ -177,5 +177,5 @@ def subject_example(payload: type[Payload]) -> Payload:
 
 
 def strategies_for_any_model() -> list[str]:
-    """Return the built-in strategies, without the one that needs a linear head."""
-    return [name for name in built_in() if name != "whitened"]
+    """Return the built-in strategies, without those that need a linear head."""
+    return [name for name in built_in() if name not in ("class-sums", "whitened")]

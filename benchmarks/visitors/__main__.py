@@ -26,7 +26,7 @@ async def measure(tabs: int | None) -> None:
         bird_photos(PHOTOS * (tabs or VISITORS), 0),
     )
     if tabs:
-        runs = {f"{tabs} tabs": await teach_in_tabs(artifacts, photos, tabs)}
+        runs = {f"{tabs} tabs": [model for _, model in await teach_in_tabs(artifacts, photos, tabs)]}
     else:
         visitors = in_groups(decoded(photos, artifacts), PHOTOS)
         runs = {

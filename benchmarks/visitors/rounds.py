@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import encode_update, update_norm
-from fedbus.agents.core.learning.task import TaskInputs, run_task
+from fedbus.agents.core.learning.task import TaskInputs, TaskResult, encode_upload, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.rounds.aggregation import RunAggregation
 from fedbus.agents.core.rounds.plan import RunState
@@ -75,8 +75,7 @@ class Crowd(Driver):
     async def teach(self, visitors: Sequence[Labelled], *, has_enemy: bool = False, **settings: Any) -> list[bytes]:
         """Return the base model and that of each round.
 
-        With ``has_enemy``, one visitor of each round claims the most examples. It sends the opposite of its honest
-        update, with the largest values that the gateway accepts.
+        With ``has_enemy``, one visitor of each round claims the most examples. It sends ``hostile_update``.
         """
         bus = MemoryBus(EventLog(self.now), MemoryObjects())
         self.objects = bus.objects
@@ -96,16 +95,19 @@ class Crowd(Driver):
             models.append(await self.objects.get(self._plan_state.newest_model(number + 1)))
         return models
 
+    def hostile_update(self, task: TaskAssigned, spec: TaskSpec, honest: TaskResult) -> bytes:
+        """Return the opposite of an honest update, with the largest values that the gateway accepts."""
+        largest = self._rounds.round(task.round).required_plan().largest_value or 0
+        opposite = honest.delta / (np.abs(honest.delta).max() or np.float32(1)) * np.float32(-largest)
+        return encode_update(opposite, spec.encoding)
+
     async def _visit(self, task: TaskAssigned, own: Labelled, model: bytes, *, is_enemy: bool) -> None:
         spec = TaskSpec.model_validate_json(await self.objects.get(task.spec))
         labelled = task.model_copy(update={"labels": tuple(own[1].tolist())})
         inputs = TaskInputs(labelled, spec, own[0], np.frombuffer(model, np.float32).copy())
-        delta, count = run_task(inputs, self._kind, self._engine, lambda _: None, time.monotonic).delta, len(own[1])
-        if is_enemy:
-            largest = self._rounds.round(task.round).required_plan().largest_value or 0
-            delta = delta / (np.abs(delta).max() or np.float32(1)) * np.float32(-largest)
-            count = self._rounds.started.config.images_per_user
-        data = encode_update(delta, spec.encoding)
+        result = run_task(inputs, self._kind, self._engine, lambda _: None, time.monotonic)
+        data = self.hostile_update(task, spec, result) if is_enemy else encode_upload(result, spec.encoding)
+        count = self._rounds.started.config.images_per_user if is_enemy else len(own[1])
         update = UpdateSubmitted(
             run=task.run,
             round=task.round,
@@ -115,7 +117,7 @@ class Crowd(Driver):
             base_model=spec.base_model.sha256,
             update=await self.objects.put(data),
             encoding=spec.encoding,
-            norm=update_norm(data, spec.encoding, len(delta)),
+            norm=None if spec.sums else update_norm(data, spec.encoding, spec.values),
             metrics=UpdateMetrics(
                 predictions=(), examples=count, mismatched_images=0, trained_images=0, own_examples=True
             ),

@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import io
+import json
 import os
 import tempfile
+import time
 from collections.abc import Sequence
+from itertools import accumulate
 from pathlib import Path
+from typing import Any
 
 from PIL import Image
-from playwright.async_api import Browser, FilePayload, async_playwright
+from playwright.async_api import Browser, FilePayload, Page, async_playwright
 from starlette.responses import HTMLResponse
 
 from benchmarks.common import OUT
 from benchmarks.visitors.rounds import PLACES, prepared
-from fedbus.agents.core.schemas.events import ModelPublished
+from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed
 from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.web import listening, serving
@@ -28,51 +32,66 @@ from fedbus.bus.schemas.tokens import new_token
 
 PAGE = """<!doctype html><meta name="viewport" content="width=device-width"><title>Birds</title>
 <body style="font-family: system-ui"><script type="module" src="{gateway}/client-element.js"></script>
-<fedbus-client gateway="{gateway}" token="{token}"></fedbus-client>"""
+<fedbus-client gateway="{gateway}" token="{token}" owner="Example Shop"></fedbus-client>"""
 WAIT_MS = 1_800_000
+PATIENCE_S = 20
+"""Seconds that the last visitors wait for their answers to arrive."""
 WIDTH, HEIGHT = 390, 844
 
 
+async def show_example(page: Page, example: bytes | str) -> None:
+    """Give the element a photo or a text, and wait for the model's answer."""
+    if isinstance(example, str):
+        await page.locator("textarea").fill(example)
+        await page.locator("[part~=ask]").click()
+    else:
+        file = FilePayload(name="bird.jpg", mimeType="image/jpeg", buffer=example)
+        await page.locator("input[type=file]").set_input_files(file)
+    await page.locator("[part~=right]").wait_for()
+
+
 async def visit(
-    browser: Browser, url: str, photos: Sequence[tuple[bytes, str]], turns: asyncio.Semaphore, shots: list[bytes]
+    browser: Browser, url: str, answers: Sequence[tuple[bytes | str, str]], turns: asyncio.Semaphore, shots: list[bytes]
 ) -> None:
-    """Answer for each photo, and leave once all are counted. Photograph the first visit with a correction."""
+    """Answer for each example, and leave once all have arrived. Photograph the first visit with a correction."""
     async with turns, await browser.new_context(viewport={"width": WIDTH, "height": HEIGHT}, is_mobile=True) as context:
         context.set_default_timeout(WAIT_MS)
         page, is_shown = await context.new_page(), False
         await page.goto(url)
-        for number, (file, label) in enumerate(photos):
-            await page.locator("input[type=file]").set_input_files(
-                FilePayload(name="bird.jpg", mimeType="image/jpeg", buffer=file)
-            )
-            await page.locator("[part~=right]").wait_for()
+        for number, (example, label) in enumerate(answers):
+            await show_example(page, example)
             is_right = await page.locator("[part~=answer]").inner_text() == label
             if not (number or is_right or shots):
                 is_shown, shots[:] = True, [b""]
                 shots[0] = await page.screenshot()
-            # A new model can change the answer at any time, so the visitor always names the class.
-            await page.get_by_role("button", name="Wrong", exact=True).click()
-            await page.get_by_role("searchbox").fill(label)
-            await page.locator("[part~=choices]").get_by_role("button", name=label, exact=True).click()
+            await page.locator("[part~=right]" if is_right else "[part~=wrong]").click()
+            if not is_right:
+                await page.get_by_role("searchbox").fill(label)
+                await page.locator(f"[part~=choices] button[value={json.dumps(label)}]").click()
             if number == 0:
-                await (agree := page.get_by_role("button", name="Agree")).scroll_into_view_if_needed()
+                await (agree := page.locator("[part~=agree]")).scroll_into_view_if_needed()
                 if is_shown:
                     shots.append(await page.screenshot())
                 await agree.click()
             await page.locator("[part~=example]").nth(number).wait_for()
-        counted = page.locator("[part~=example]").filter(has_text="✓")
-        await counted.first.wait_for()
-        # Later answers count in the next round, which the last visitors cannot fill.
-        while turns.locked() and await counted.count() < len(photos):  # noqa: ASYNC110
+        arrived = page.locator("[part~=arrived]")
+        await arrived.first.wait_for()
+        # With FedAvg, later answers count in the next round, which the last visitors cannot fill.
+        patience = time.monotonic() + PATIENCE_S
+        while await arrived.count() < len(answers) and (turns.locked() or time.monotonic() < patience):  # noqa: ASYNC110
             await asyncio.sleep(0.5)
         if is_shown:
             shots.append(await page.screenshot())
-        print(f"a visitor leaves: {await counted.count()} of {len(photos)} answers are counted", flush=True)
+        print(f"a visitor leaves: {await arrived.count()} of {len(answers)} answers have arrived", flush=True)
 
 
-async def teach_in_tabs(artifacts: Path, photos: Sequence[tuple[bytes, int]], tabs: int) -> list[bytes]:
-    """Return the base model and that of each round, after so many visits. Write ``visitor.jpg``."""
-    run, classes, shots = prepared(artifacts), load_manifest(artifacts, verify=False).model.classes, list[bytes]()
+async def teach_in_tabs(
+    artifacts: Path, answers: Sequence[tuple[bytes | str, int]], tabs: int, **settings: Any
+) -> list[tuple[int, bytes]]:
+    """Return the base model and that of each round, each after the examples so far. Write ``visitor.jpg``."""
+    run = prepared(artifacts, **settings)
+    classes = load_manifest(artifacts, verify=False).model.classes
+    shots: list[bytes] = []
     with tempfile.TemporaryDirectory() as folder, listening("127.0.0.1", 0, hint="") as listener:
         origin = os.environ["FEDBUS_GATEWAY_ORIGINS"] = listener.url.replace("127.0.0.1", "localhost")
         async with (
@@ -89,15 +108,20 @@ async def teach_in_tabs(artifacts: Path, photos: Sequence[tuple[bytes, int]], ta
                 asyncio.Semaphore(PLACES),
             )
             async with serving(page, listener, stop=asyncio.Event()):
-                named = [(file, classes[at]) for file, at in photos]
+                named = [(file, classes[at]) for file, at in answers]
                 await asyncio.gather(*(visit(browser, origin, named[at::tabs], turns, shots) for at in range(tabs)))
+            closed = len(await events_so_far(bus, "birds", RoundClosed))
+            while len(await events_so_far(bus, "birds", ModelPublished)) < closed:  # noqa: ASYNC110
+                await asyncio.sleep(0.5)
             if problems := (await verify_run(bus, "birds")).problems:
                 raise SystemExit(f"the run does not verify: {problems[0]}")
             events = [stored.event.data for stored in await events_so_far(bus, "birds", ModelPublished)]
-            refs = [started.base_model, *(data.model for data in events if isinstance(data, ModelPublished))]
+            published = [data for data in events if isinstance(data, ModelPublished)]
+            refs = [started.base_model, *(data.model for data in published)]
             models = [await bus.objects.get(ref) for ref in refs]
     picture = Image.new("RGB", (3 * WIDTH, HEIGHT))
     for number, shot in enumerate(shots):
         picture.paste(Image.open(io.BytesIO(shot)), (number * WIDTH, 0))
     picture.save(OUT / "visitor.jpg", quality=85)
-    return models
+    examples = accumulate((data.examples for data in published), initial=0)
+    return list(zip(examples, models, strict=True))

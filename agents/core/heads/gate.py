@@ -1,4 +1,4 @@
-"""Find the class sums that the operator's trusted examples contradict."""
+"""Guard a head that has trusted examples: leave out what they contradict, and limit the weight of one visitor."""
 
 from __future__ import annotations
 
@@ -6,11 +6,30 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.algebra import product
-from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.interface import Floats, Integers
+from fedbus.agents.core.heads.parts import Parts
+
+LARGEST_GAP = 4.0
+"""Most that the logit of a label may be below the best one: the trusted head then finds it 55 times less likely.
+
+A smaller gap also leaves out honest corrections, from which the head learns most. A limit of the label's rank would
+stop nothing among three classes, and too much among a hundred."""
+LARGEST_WEIGHT = 4
+"""Most answers that one update weighs. Everybody has the trusted head, and can craft a vector that just passes it."""
+_WEIGHT_STEP = 1 / 64
+"""Weights are multiples of this, so that their sums stay exact."""
 
 
-def doubted(trusted_head: Floats, means: Floats, labels: NDArray[np.int64]) -> NDArray[np.bool_]:
+def doubted(trusted_head: Floats, means: Floats, labels: Integers) -> NDArray[np.bool_]:
     """Return for each mean of features whether the head of the trusted examples finds its label implausible."""
     logits = product(means, trusted_head.T)
-    own = logits[np.arange(len(labels)), labels]
-    return np.count_nonzero(logits > own[:, None], axis=1) >= 3
+    gaps: Floats = logits.max(axis=1) - logits[np.arange(len(labels)), labels]
+    return gaps > LARGEST_GAP
+
+
+def with_limited_weight(parts: Parts) -> Parts:
+    """Return the parts of one update, with weights that add up to about ``LARGEST_WEIGHT`` at most."""
+    share = LARGEST_WEIGHT / max(int(parts["count"].sum()), LARGEST_WEIGHT)
+    limited = parts.copy()
+    limited["weight"] = np.ceil(share * parts["count"] / _WEIGHT_STEP) * _WEIGHT_STEP
+    return limited

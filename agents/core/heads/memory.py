@@ -32,6 +32,7 @@ class HeadMemory:
         trusted: their number.
         parts: the newest class sums, in the order of their rounds.
         merged: the total of the others, with a Gram matrix of ``merged_vectors`` examples or means.
+        merged_examples: the examples in it. Its counts are their weights.
         merged_doubts: the doubted answers that are no longer among the parts.
         first_removable: the first round of which nothing is merged.
     """
@@ -43,6 +44,7 @@ class HeadMemory:
     merged: ClassSums | None = None
     trusted: int = 0
     merged_vectors: int = 0
+    merged_examples: int = 0
     merged_doubts: int = 0
     first_removable: int = 1
 
@@ -52,7 +54,7 @@ class HeadMemory:
         return cls(shape, np.zeros(0, part_type(shape.features)), names)
 
     def with_trusted(self, features: Floats, labels: Integers) -> HeadMemory:
-        """Return the first memory with the operator's examples, which from now on gate the parts of single users."""
+        """Return the first memory with the operator's examples, which from now on gate all new parts."""
         singles = (
             ClassSums.of([row], [label], self.shape.classes) for row, label in zip(features, labels, strict=True)
         )
@@ -69,7 +71,7 @@ class HeadMemory:
 
     def with_total(self, total: ClassSums, number: int) -> HeadMemory:
         """Return the memory with the sums of round ``number``, which have a Gram matrix."""
-        return self._with_merged(total, total.examples, number)
+        return self._with_merged(total, number, vectors=total.examples, examples=total.examples)
 
     def without(self, removal: Removal) -> HeadMemory:
         """Return the memory without the parts of some rounds or visitors."""
@@ -93,7 +95,7 @@ class HeadMemory:
     @property
     def counts(self) -> HeadCounts:
         """The numbers of examples, as events have them."""
-        examples = _examples_in(_accepted(self.parts)) + (self.merged.examples if self.merged else 0)
+        examples = _examples_in(_accepted(self.parts)) + self.merged_examples
         return HeadCounts(
             answers=examples - self.trusted,
             trusted=self.trusted,
@@ -112,7 +114,7 @@ class HeadMemory:
             return solve_head(total, vectors, unit_rows(self.names)), float(np.median(lengths_of(self.names)))
         if total.examples == 0:
             return np.zeros(self.shape), 1.0
-        return solve_head(total, vectors, None), total.length / total.examples
+        return solve_head(total, vectors, None), total.length / float(total.counts.sum())
 
     def _within_limit(self) -> HeadMemory:
         """Merge as many of the oldest rounds as necessary."""
@@ -123,15 +125,23 @@ class HeadMemory:
         old = self.parts[is_old]
         rest = replace(self, parts=self.parts[~is_old], merged_doubts=self.merged_doubts + _doubts_in(old))
         accepted = _accepted(old)
-        return rest._with_merged(total_of(accepted, self.shape.classes), len(accepted), last)
+        total = total_of(accepted, self.shape.classes)
+        return rest._with_merged(total, last, vectors=len(accepted), examples=_examples_in(accepted))
 
-    def _with_merged(self, sums: ClassSums, vectors: int, number: int) -> HeadMemory:
+    def _with_merged(self, sums: ClassSums, number: int, *, vectors: int, examples: int) -> HeadMemory:
         merged = sums if self.merged is None else self.merged + sums
-        return replace(self, merged=merged, merged_vectors=self.merged_vectors + vectors, first_removable=number + 1)
+        return replace(
+            self,
+            merged=merged,
+            merged_vectors=self.merged_vectors + vectors,
+            merged_examples=self.merged_examples + examples,
+            first_removable=number + 1,
+        )
 
     def to_bytes(self) -> bytes:
         """Return five arrays, each after its size in bytes. Zeros pad them, because a server state is float32."""
-        numbers = (*self.shape, self.trusted, self.merged_vectors, self.merged_doubts, self.first_removable)
+        of_merged = (self.merged_vectors, self.merged_examples, self.merged_doubts)
+        numbers = (*self.shape, self.trusted, *of_merged, self.first_removable)
         matrices = (self.names, self.gate, self.merged.values() if self.merged else None)
         arrays = [np.array(numbers, "<i8").tobytes(), self.parts.tobytes()]
         arrays += [b"" if matrix is None else matrix.astype("<f8").tobytes() for matrix in matrices]

@@ -18,13 +18,18 @@ _UNIT = 2**14
 
 
 def part_type(features: int) -> np.dtype[np.void]:
-    """Return the type of a part. ``length`` and ``mean`` are means over its examples."""
+    """Return the type of a part.
+
+    ``length`` and ``mean`` are means over its ``count`` examples. It weighs as ``weight`` examples, which only the gate
+    makes fewer.
+    """
     return np.dtype(
         [
             ("round", "<u4"),
             ("sender", "<u8"),
             ("label", "<u4"),
             ("count", "<u4"),
+            ("weight", "<f4"),
             ("length", "<f4"),
             ("is_doubted", "?"),
             ("mean", "<i2", (features,)),
@@ -45,6 +50,7 @@ def parts_of(sums: ClassSums, number: int, client: str = "") -> Parts:
     parts["sender"] = sender_of(client)
     parts["label"] = labels
     parts["count"] = sums.counts[labels]
+    parts["weight"] = sums.counts[labels]
     parts["length"] = sums.length / max(sums.examples, 1)
     parts["mean"] = np.rint(_UNIT * sums.by_class[labels] / sums.counts[labels, None])
     return parts
@@ -61,7 +67,7 @@ def total_of(parts: Parts, classes: int) -> ClassSums:
     The scatter within a part is unknown. That between the parts of a class has the same shape, and takes its place.
     """
     means = means_of(parts)
-    counts = parts["count"].astype(np.float64)
+    counts = parts["weight"].astype(np.float64)
     sums = means * counts[:, None]
     by_class = np.zeros((classes, means.shape[1]))
     np.add.at(by_class, parts["label"], sums)

@@ -9,6 +9,7 @@ import numpy as np
 
 from fedbus.agents.core.fits.algebra import SingularError
 from fedbus.agents.core.fits.interface import UNIT
+from fedbus.agents.core.heads.gate import with_limited_weight
 from fedbus.agents.core.heads.memory import HeadMemory
 from fedbus.agents.core.heads.parts import Parts, parts_of
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
@@ -17,6 +18,7 @@ from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
 from fedbus.agents.core.rounds.server_update import AggregatedModel
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
+from fedbus.agents.core.schemas.class_sums import FirstHead
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.schemas.values import Ref
@@ -26,11 +28,10 @@ class HeadSum(IntegerSum):
     """The total of a round's class sums, which joins the run's memory as a whole."""
 
     @property
-    def _shape(self) -> HeadShape:
-        head = self._started.head
-        if head is None:
+    def _first_head(self) -> FirstHead:
+        if self._started.head is None:
             raise ObjectMissingError("the start of the run does not describe its head")
-        return HeadShape(head.classes, head.features)
+        return self._started.head
 
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
         """Return the next head and memory. Raise UnusableSumError if no examples can have the round's total."""
@@ -69,13 +70,14 @@ class PlainHeadSum(HeadSum):
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
         """Add an update. Raise UpdateSizeError or ImpossibleSumsError if its examples cannot have it."""
         self._check_size(data)
-        update = pending.update
-        sums = ClassSums.read(np.frombuffer(data, "<i8") / UNIT, self._shape)
+        update, head = pending.update, self._first_head
+        sums = ClassSums.read(np.frombuffer(data, "<i8") / UNIT, HeadShape(head.classes, head.features))
         sums.check(update.metrics.examples)
         super().add(pending, data)
         # Which client trains a named user depends on timing, and the server state must not.
         sender = update.client if self._config.visitors else update.user
-        self._by_user[update.user] = parts_of(sums, self._state.round, sender)
+        parts = parts_of(sums, self._state.round, sender)
+        self._by_user[update.user] = with_limited_weight(parts) if head.trusted else parts
 
     def _parts_of(self, total: ClassSums) -> Parts:
         return np.concatenate([self._by_user[user] for user in sorted(self._by_user)])

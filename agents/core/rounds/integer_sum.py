@@ -63,5 +63,5 @@ class MaskedIntegerSum(IntegerSum, MaskedRoundSum):
         # Owners send zeros in place of a report.
         if total[-REPORT_LENGTH:].any():
             raise UnusableSumError("the masks of the round do not cancel")
-        self.privacy = RoundPrivacy(noise=0, clip_norm=MAX_CLIP_NORM, delta=terms.delta)
+        self.privacy = RoundPrivacy(noise=0, clip_norm=self._config.clip_norm or MAX_CLIP_NORM, delta=terms.delta)
         return total[:-REPORT_LENGTH]

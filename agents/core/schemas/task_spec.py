@@ -86,7 +86,9 @@ class TaskSpec(LocalMethods):
         ge=0,
     )
     corrections: Literal["exact", "fast"] = _as_in_run(TrainingSpec, "corrections")
-    sums: int = optional(0, "only in fits: number of 64-bit integers in an update", ge=0, le=MAX_SUMS)
+    sums: int = optional(
+        0, "only in fits and with class sums: number of 64-bit integers in an update", ge=0, le=MAX_SUMS
+    )
 
     @property
     def values(self) -> int:

@@ -32,7 +32,7 @@ def test_protection_that_is_off_leaves_no_trace_and_takes_no_budget():
         config_with({"protection": {"enabled": False, "epsilon": 8}})
 
 
-@pytest.mark.parametrize("strategy", built_in())
+@pytest.mark.parametrize("strategy", [name for name in built_in() if name != "class-sums"])
 def test_only_strategies_of_the_mean_are_allowed(strategy):
     protected = config_with({"protection": True, "strategy": strategy})
     if strategy in MEANS:

@@ -1,0 +1,148 @@
+"""The head from class sums: it equals pooling, forgets on request, is calibrated, and withstands wrong sums."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from scipy.special import softmax
+
+from fedbus.agents.core.heads import memory
+from fedbus.agents.core.heads.gate import with_limited_weight
+from fedbus.agents.core.heads.memory import HeadMemory
+from fedbus.agents.core.heads.parts import parts_of
+from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
+from fedbus.agents.core.schemas.class_sums import Removal
+from fedbus.bus.errors import ObjectCorruptError
+
+SHAPE = HeadShape(classes=3, features=120)
+WEIGHTS = SHAPE.classes * SHAPE.features
+EMPTY = HeadMemory.first(SHAPE)
+MEANS = np.random.default_rng(0).uniform(-1, 1, SHAPE)
+
+
+def examples(count, seed=1, *, distance=0.5, shares=None):
+    """Return features with a large common part, as those of encoders have, and their labels."""
+    random = np.random.default_rng(seed)
+    labels = random.choice(SHAPE.classes, count, p=shares)
+    return 1 + distance * MEANS[labels] + random.uniform(-1.5, 1.5, (count, SHAPE.features)), labels
+
+
+def taught(features, labels, start=EMPTY):
+    """Give each answer its own visitor, and each round five."""
+    for first in range(0, len(labels), 5):
+        sums = {at: ClassSums.of([features[at]], [labels[at]], 3) for at in range(first, min(first + 5, len(labels)))}
+        parts = [parts_of(each, first // 5 + 1, f"visitor-{at}") for at, each in sums.items()]
+        start = HeadMemory.read(start.with_parts(np.concatenate(parts)).to_bytes())
+    return start
+
+
+def probabilities(head, features):
+    return softmax(features @ head.model(WEIGHTS).reshape(SHAPE).T, axis=1)
+
+
+def accuracy(head, **options):
+    features, labels = examples(2_000, seed=9, **options)
+    return (probabilities(head, features).argmax(1) == labels).mean()
+
+
+def test_single_answers_give_the_head_of_the_pooled_examples_in_any_order():
+    features, labels = examples(100)
+    head = taught(features, labels).model(WEIGHTS)
+    pooled = EMPTY.with_total(ClassSums.of(features, labels, 3, with_gram=True), 1)
+
+    assert head.tobytes() == taught(features[::-1], labels[::-1]).model(WEIGHTS).tobytes()
+    np.testing.assert_allclose(head, pooled.model(WEIGHTS), atol=0.01 * abs(head).max())
+    assert accuracy(pooled) > 0.95
+
+
+def test_the_head_has_the_same_bits_on_every_machine():
+    head = taught(*examples(60), HeadMemory.first(SHAPE, 1 + MEANS)).model(WEIGHTS)
+    assert hashlib.sha256(head.tobytes()).hexdigest()[:16] == "b114a855ec930214"
+
+
+def test_names_alone_classify_and_nothing_is_uniform():
+    assert accuracy(HeadMemory.first(SHAPE, 1 + MEANS)) > 0.95
+    assert not EMPTY.model(WEIGHTS + 3).any()
+
+
+def test_the_first_answer_makes_no_confident_head():
+    features, labels = examples(50)
+    shown = probabilities(taught(features[:1], labels[:1]), features)
+    assert (shown.argmax(1) == labels[0]).all()
+    assert shown.max() < 0.5
+
+
+def test_a_frequent_class_is_not_split():
+    shares = [0.9, 0.05, 0.05]
+    assert accuracy(taught(*examples(300, shares=shares)), shares=shares) > 0.97
+
+
+@pytest.mark.parametrize("distance", [0, 0.15, 0.3, 1])
+def test_the_shown_percentage_is_about_the_accuracy(distance):
+    head = taught(*examples(300, distance=distance))
+    shown = probabilities(head, examples(2_000, seed=9, distance=distance)[0]).max(1).mean()
+    assert shown == pytest.approx(accuracy(head, distance=distance), abs=0.1)
+
+
+def test_taking_parts_out_gives_the_head_that_never_had_them():
+    features, labels = examples(20)
+    rest = taught(features, labels).without(Removal(rounds=(4,), visitors=("visitor-0",)))
+    assert rest.model(WEIGHTS).tobytes() == taught(features[1:15], labels[1:15]).model(WEIGHTS).tobytes()
+    assert rest.counts.answers == 14
+
+
+def test_old_rounds_are_merged_and_still_count(monkeypatch):
+    start = HeadMemory.first(SHAPE, 1 + MEANS)
+    whole = taught(*examples(50), start)
+    monkeypatch.setattr(memory, "MAX_PARTS", 12)
+    merged = taught(*examples(50), start)
+
+    assert (len(merged.parts), merged.counts.answers, merged.counts.first_removable) == (10, 50, 9)
+    assert merged.model(WEIGHTS).tobytes() == whole.model(WEIGHTS).tobytes()
+
+
+def test_trusted_examples_keep_wrong_labels_out_and_cannot_be_removed():
+    start = EMPTY.with_trusted(*examples(30, seed=2, distance=1))
+    features, labels = examples(100, distance=1)
+    lied_to = taught(features, (labels + 1) % 3, start)
+
+    assert taught(features, labels, start).counts.doubted == 0
+    assert lied_to.counts.doubted > 95
+    assert accuracy(lied_to, distance=1) > 0.95
+    assert start.without(Removal(rounds=(0,))).to_bytes() == start.to_bytes()
+
+
+def test_with_trusted_examples_a_visitor_weighs_as_four_answers_at_most():
+    def parts(labels):
+        return with_limited_weight(parts_of(ClassSums.of(MEANS[labels], labels, 3), 1))
+
+    assert parts([0, 0, 1])["weight"].tolist() == [2, 1]
+    assert parts([0] * 15 + [1] * 5)["weight"].tolist() == [3, 1]
+    assert EMPTY.with_parts(parts([0] * 20)).counts.answers == 20
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"counts": np.array([-1.0, 1, 1])},
+        {"counts": np.array([1.5, 1, 1])},
+        {"counts": np.array([19.0, 1, 1])},
+        {"by_class": np.ones(SHAPE)},
+        {"length": 0.0},
+        {"gram": 4 * np.eye(SHAPE.features)},
+    ],
+)
+def test_sums_that_no_examples_can_have_are_refused(change):
+    honest = ClassSums.of(MEANS, [0, 1, 2], 3, with_gram=True)
+    honest.check(20)
+    with pytest.raises(ImpossibleSumsError):
+        replace(honest, **change).check(20)
+
+
+@pytest.mark.parametrize("data", [b"", b"\xff" * 64, bytes(64)])
+def test_another_server_state_is_refused(data):
+    with pytest.raises(ObjectCorruptError):
+        HeadMemory.read(data)
