@@ -369,7 +369,7 @@ async def test_a_rare_class_leads_the_headline_and_has_measures_for_each_model(c
     page = await chromium.new_page()
     await page.goto(viewer.as_uri())
     await page.evaluate(DROP, list(recording_of(stream, {digest: each | rare for digest, each in details.items()})))
-    await expect(page.locator(".figure").first).to_have_text("60.0%recall of fraud on 10 held-out images")
+    await expect(page.locator(".figure").first).to_have_text("recall of fraud on 10 held-out images60.0%")
     await expect(page.locator(".margin")).to_have_text("60.0 points above always “fine”")
     # These details have no AUC, like those of earlier versions.
     fraud = page.locator("#classes tr", has_text="fraud rare").locator("td")

@@ -28,7 +28,7 @@ async def test_pages_and_commands_count_visitors_and_follow_the_shared_model(chr
         await Visitor(url, token, f"browser-{at}").visit(20, 5)
     await shell.run("round", "start", "birds", "--from", "1")
     watch = await shell.start("watch", "birds")
-    await watch.says("round 4: waiting for visitors: 0 of 2 places", within_s=300)
+    await watch.says("round 4: waiting for visitors: 0 of 2", within_s=300)
     await watch.stop()
     assert "no client" not in watch.said
     await Visitor(url, token, "late").visit(10, 1)

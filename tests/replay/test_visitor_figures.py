@@ -61,7 +61,7 @@ def test_no_frame_or_line_describes_what_the_run_lacks(kind):
         lines += filter(None, (log_line(stored, view), detailed_line(stored, view), *drawn(view)))
     text = "\n".join(lines)
     assert not re.findall(UNTRUE, text)
-    for said in ("waiting for visitors: 1 of 2 places", "round 5 was dropped", "round 6 goes back to round 2"):
+    for said in ("waiting for visitors: 1 of 2", "round 5 was dropped", "round 6 goes back to round 2"):
         assert said in text
     assert ("corrections" in text, "% right" in text) == (kind in ("plain", "held-out"), kind != "quantity")
 

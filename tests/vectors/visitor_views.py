@@ -15,7 +15,7 @@ from fedbus.bus.schemas.values import Ref
 from tests.builders import ANY_REF, BASE_REF, RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, evaluated, published, update
 
-UNTRUE = r"label|deadline|\bsites?\b|to go\b|1,?000,?000|failed\b(?! ?round)|evaluating|first client|NaN|undefined"
+UNTRUE = r"label|deadline|\bsites?\b|to go\b|1,?000,?000|failed\b(?! ?round)|evaluating|for a device|NaN|undefined"
 """Matches words that no display of these runs may have."""
 KINDS: dict[str, dict[str, Any]] = {
     "plain": {},

@@ -60,7 +60,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RunStarted() as data:
             users = (
-                f"{number_of(data.users, 'places')} for visitors" if view.visitors else number_of(data.users, "users")
+                f"rounds of {number_of(data.users, 'visitors')}" if view.visitors else number_of(data.users, "users")
             )
             rounds = data.config.rounds_in_words
             users = f"at {first_of(list(view.real_users), SHOWN_USERS)}" if view.real_users else users
@@ -347,9 +347,7 @@ def waiting_line(view: RunView) -> str:
         case "asked":
             return f"waiting for the plan of round {round_.number}"
         case "open" if view.visitors and round_.counted < round_.users:
-            return (
-                f"round {round_.number}: waiting for visitors: {round_.counted} of {number_of(round_.users, 'places')}"
-            )
+            return f"round {round_.number}: waiting for visitors: {round_.counted} of {round_.users}"
         case "open" if not (round_.counted or view.real_users):
             return _first_tasks_line(view, round_)
         case "open" if (missing := round_.quorum - round_.counted) > 0:
@@ -392,7 +390,7 @@ def _first_tasks_line(view: RunView, round_: RoundView) -> str:
     """Return a line about a round without updates: how many examples its clients have predicted and trained on."""
     progress = [client.progress for client in view.clients.values() if client.progress is not None]
     if not progress:
-        return f"round {round_.number}: waiting for the first client"
+        return f"round {round_.number}: waiting for a device"
     examples = sum(round_.tasks[each.user].assigned_images for each in progress if each.user in round_.tasks)
     seen = f"{sum(each.images_seen for each in progress)} of {examples} {noun_of(view)} predicted"
     trained = sum(each.trained_images for each in progress)

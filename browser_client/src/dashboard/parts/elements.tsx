@@ -20,8 +20,8 @@ export function Figure(props: { value: ComponentChildren; label: string; tone?: 
   const { value, label, tone } = props;
   return (
     <div class="figure">
-      <dd data-tone={tone}>{typeof value === 'number' ? counted(value) : value}</dd>
       <dt>{label}</dt>
+      <dd data-tone={tone}>{typeof value === 'number' ? counted(value) : value}</dd>
     </div>
   );
 }

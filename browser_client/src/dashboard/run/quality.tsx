@@ -44,9 +44,8 @@ function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.El
     <div class="verdict">
       <div>
         <h2>{titleOf(view)}</h2>
-        <dl class="figure leading">
-          <dd>{metric.text(value)}</dd>
-          <dt>{label}</dt>
+        <dl class="leading">
+          <Figure value={metric.text(value)} label={label} />
         </dl>
         <Margin reading={reading} />
       </div>
