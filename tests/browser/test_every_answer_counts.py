@@ -27,14 +27,17 @@ from fedbus.agents.runtime.run_control.undo import go_back
 from fedbus.agents.tools.analysis.verify import verify_run
 from tests.broker.gateway.test_visitors import queue_up
 from tests.browser.any_page import HELPERS, School, school_with_site
+from tests.browser.test_visitors_in_any_page import check_traffic
+from tests.conftest import wait_for
 from tests.visitors import Visitor, start_visitor_run
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
 
 CLASSES = ("won", "meet")
 SCRIPT = """async ([gateway, token]) => {
-  const { join } = await import(`${gateway}/client.js`);
-  window.client = join(gateway, { token, consent: () => true });
+  const { join, Model } = await import(`${gateway}/client.js`);
+  window.client = join(gateway, { token, consent: () => window.agreed ?? true });
+  window.predict = async () => (await Model.shared(gateway, { token })).predict(['we']);
   // A number stands for a text, which has its binary digits as words.
   const textOf = (number) => number.toString(2).replaceAll(0, 'we ').replaceAll(1, 'a ');
   window.add = (numbers, label = 0) => client.add(numbers.map(textOf), numbers.map(() => label));
@@ -143,9 +146,19 @@ async def answer_and_fail(page: Page, number: int, fault: str) -> None:
 
 async def test_a_visitor_who_answers_three_times_and_leaves_has_given_three_answers(run: Run) -> None:
     await run.start("three")
-    async with run.page() as page:
+    async with run.school.site.visit(run.chromium) as visitor:
+        page = visitor.page
+        await run.load(page)
+        await page.evaluate("predict()")
+        await page.evaluate("window.agreed = new Promise((resolve) => (window.agree = resolve)); void add([1])")
+        await wait_for(lambda: "trainer" in visitor.workers, within_s=120)
+        assert not visitor.sockets, "the model opens during the consent, but nothing is sent"
+
+        await page.evaluate("agree(true)")
         await answer(page, 1, 2, 3)
         assert await page.evaluate("client.state.visitor.missing") == 1
+        assert visitor.workers.count("trainer") == 1
+    check_traffic(visitor)
     await run.other().visit()
     assert await run.answers_in_model() == 3 + 1
 

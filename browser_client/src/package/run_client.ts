@@ -4,6 +4,7 @@ import { NAME } from '../schemas/generated/constants';
 import type { ClientOptions, Examples, Labels, Offer, Phase, StateWith } from './api';
 import { labelled, WorkerCalls } from './calls';
 import { watchPolicy } from './content_policy';
+import { downloadedArtifacts } from './downloaded';
 import { engineSettings, fileMissing, makeWorker } from './env';
 import { FedbusError } from './errors';
 import { IDLE } from './idle';
@@ -113,7 +114,7 @@ export class Client {
   async add(examples: Examples, labels: Labels): Promise<boolean> {
     const stops = this.#stops;
     return this.#inTurn(examples, labels, async (sent) => {
-      const survey = await this.#gateway().survey();
+      const survey = await this.#surveyForAnswer();
       const visitor = await this.#visitorOf(survey);
       if (survey.isOver) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
       const { noun, each } = await this.#convert('convertEach', sent, onlyRun(survey));
@@ -128,6 +129,13 @@ export class Client {
   /** Delete the kept example with this id, or all. The visitor's name and consent are deleted with the last one. */
   async forget(id?: string): Promise<void> {
     return (this.#visitor ?? (await this.#visitorOf(await this.#gateway().survey()))).forget(id);
+  }
+
+  /** After the first answer, ask only for the runs. Each request delays an answer, and the visitor may leave. */
+  async #surveyForAnswer(): Promise<Survey> {
+    const gateway = this.#gateway();
+    const earlier = this.#visitor?.survey;
+    return earlier ? { ...earlier, ...(await gateway.runs(earlier.isForOneRun)) } : gateway.survey();
   }
 
   /** Copy examples now, and pass them to `work` after those of all earlier calls. */
@@ -157,6 +165,7 @@ export class Client {
     const { Visitor } = await import('./visitor/visitor').catch(() => Promise.reject(fileMissing('client-visitor.js')));
     const owner = {
       FedbusError,
+      downloadedArtifacts,
       gateway: this.#gateway(),
       settings: { ...engineSettings(this.#options.device), makeWorker },
       options: this.#options,

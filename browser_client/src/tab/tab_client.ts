@@ -2,6 +2,7 @@
 import { Client, type ClientView, type MayUpload } from '../gateway/client';
 import { Connection, type ConnectionOptions } from '../gateway/connection';
 import type { Policy, Terms } from '../privacy/policy';
+import type { Ref } from '../schemas/generated/protocol';
 import type { OwnExamples } from '../training/own_examples';
 import { type EngineSettings, RestartingWorker, type WorkerLike, WorkerTrainer } from '../training/trainer';
 import { TunedTrainer } from '../training/tuned_trainer';
@@ -82,6 +83,11 @@ export class TabClient {
   start(): void {
     this.#lastBusy = performance.now();
     this.#client.start();
+  }
+
+  /** Open a model ahead of its first task, without connecting. */
+  openModel(artifacts: Ref): void {
+    this.trainer.post({ type: 'open', artifacts });
   }
 
   /** Start as a visitor who calls `trainOn` only when the place is assigned. */

@@ -60,6 +60,16 @@ export class TaskRunner {
     await Promise.allSettled([this.#rounds.get(task.spec), ...own.map((ref) => this.objects.get(ref))]);
   }
 
+  /** Open a model ahead of its first task. A failure is ignored, as in `prepare`. */
+  open(artifacts: Ref): Promise<void> {
+    const open = async (): Promise<void> => {
+      const manifest = parseManifest(await this.objects.get(artifacts));
+      await this.engines.open({ artifacts: artifacts.sha256, manifest, batch: 1 });
+    };
+    this.#queue = this.#queue.then(open).catch(() => undefined);
+    return this.#queue;
+  }
+
   /** Run the task after all tasks and classifications requested before it. The returned promise never rejects. */
   run(lease: string, task: Task): Promise<void> {
     this.#queue = this.#queue.then(() => this.#run(lease, task));

@@ -54,6 +54,7 @@ async function open(settings: TrainerSettings, engines: Engines): Promise<TaskRu
 
 async function handle(command: TrainerCommand, runner: TaskRunner): Promise<void> {
   if (command.type === 'measure') await runner.engines.measure();
+  else if (command.type === 'open') await runner.open(command.artifacts);
   else if (command.type === 'prepare') await runner.prepare(command.task);
   else if (command.type === 'run') await runner.run(command.lease, command.task);
   else if (command.type === 'drop') runner.drop(command.lease);

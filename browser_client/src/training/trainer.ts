@@ -31,6 +31,8 @@ export type TrainerCommand =
   | { readonly type: 'policy'; readonly policy: Policy }
   /** Load the engine and measure its speed. */
   | { readonly type: 'measure' }
+  /** Open a model ahead of its first task. */
+  | { readonly type: 'open'; readonly artifacts: Ref }
   /** Download the data of a task, while another one may be training. */
   | { readonly type: 'prepare'; readonly lease: string; readonly task: Task }
   | { readonly type: 'run'; readonly lease: string; readonly task: Task }

@@ -1,10 +1,17 @@
 /** Takes a visitor's examples to the gateway, one place at a time. It owns the engine and the connection. */
 import type { ActiveTask } from '../../gateway/client';
+import type { Ref } from '../../schemas/generated/protocol';
 import type { GatewayMessage } from '../../tab/tab_client';
 import type { OwnExamples } from '../../training/own_examples';
 import type { Visit, VisitListeners, VisitState } from '../visit';
-import type { Entry } from './kept';
+import type { Entry, Ledger } from './kept';
 import type { Update } from './rule';
+
+/** Milliseconds within which a free place arrives. After them, the visitor is waiting for others. */
+const USUAL_WAIT_MS = 1_500;
+
+/** The name under which a courier connects, and what the visitor has agreed to. */
+export type Identity = Pick<Ledger, 'name' | 'agreement'>;
 
 /** The examples of one update: as the ledger had them, and as the worker takes them. */
 export interface Load {
@@ -14,7 +21,7 @@ export interface Load {
 
 /** The visitor for whom a courier works. */
 export interface Sender {
-  open(listeners: VisitListeners): Visit;
+  open(identity: Identity, listeners: VisitListeners): Visit;
   /** Return the examples for a place of this round. Null gives the place back. */
   load(round: number): Load | null;
   /** Store that an update leaves. Resolve with false if it must not. */
@@ -27,7 +34,9 @@ export interface Sender {
 type State =
   /** The courier has neither a place nor a request for one. */
   | { readonly name: 'resting' }
-  | { readonly name: 'asking' }
+  /** It has opened the model in advance, and has never connected. */
+  | { readonly name: 'warm'; readonly client: string }
+  | { readonly name: 'asking'; readonly since: number }
   | { readonly name: 'computing'; readonly load: Load }
   | { readonly name: 'uploading'; readonly load: Load; readonly update: Update };
 
@@ -45,8 +54,14 @@ export class Courier {
     return 'load' in this.#state ? this.#state.load : null;
   }
 
-  get isAsking(): boolean {
-    return this.#state.name === 'asking';
+  get isWarm(): boolean {
+    return this.#state.name === 'warm';
+  }
+
+  /** Whether an update is being made or sent, or is about to be. */
+  get isSending(): boolean {
+    if (this.#state.name !== 'asking') return this.load !== null;
+    return this.isConnecting || performance.now() - this.#state.since < USUAL_WAIT_MS;
   }
 
   get isConnecting(): boolean {
@@ -57,23 +72,30 @@ export class Courier {
     return this.#tab?.view.connection === 'waiting';
   }
 
+  /** Open the model, unless it is open. Close after so many milliseconds without a request. */
+  warmUp(identity: Identity, artifacts: Ref, lingerMs: number): void {
+    if (this.#tab !== null) return;
+    this.#open(identity).openModel(artifacts);
+    this.#state = { name: 'warm', client: identity.name };
+    this.rest(lingerMs);
+  }
+
   /** Ask for one place. */
-  ask(): void {
-    if (this.#state.name !== 'resting') return;
+  ask(identity: Identity): void {
+    const state = this.#state;
+    if (state.name !== 'resting' && state.name !== 'warm') return;
+    // Another tab may have named the browser in the meantime.
+    if (state.name === 'warm' && state.client !== identity.name) this.close();
     this.#stayOpen();
-    this.#tab ??= this.sender.open({
-      onMessage: (message) => this.#onMessage(message),
-      mayUpload: (task, sha256) => this.#mayUpload(task, sha256),
-      onState: (state) => this.#onState(state),
-    });
-    this.#state = { name: 'asking' };
-    this.#tab.askForPlace();
+    const tab = this.#open(identity);
+    this.#state = { name: 'asking', since: performance.now() };
+    tab.askForPlace();
   }
 
   /** Ask for no place, and close after so many milliseconds. */
   rest(lingerMs: number): void {
     // Only the end of its connection withdraws a request.
-    if (this.isAsking || lingerMs === 0) this.close();
+    if (this.#state.name === 'asking' || lingerMs === 0) this.close();
     else if (lingerMs === Infinity) this.#stayOpen();
     else if (this.#tab !== null) this.#closing ??= setTimeout(() => this.close(), lingerMs);
   }
@@ -86,6 +108,15 @@ export class Courier {
     this.#state = { name: 'resting' };
   }
 
+  #open(identity: Identity): Visit {
+    this.#tab ??= this.sender.open(identity, {
+      onMessage: (message) => this.#onMessage(message),
+      mayUpload: (task, sha256) => this.#mayUpload(task, sha256),
+      onState: (state) => this.#onState(state),
+    });
+    return this.#tab;
+  }
+
   #stayOpen(): void {
     clearTimeout(this.#closing);
     this.#closing = undefined;
@@ -93,7 +124,7 @@ export class Courier {
 
   /** Choose the examples only now, so that those go along which were added during the wait. */
   #onMessage(message: GatewayMessage): void {
-    if (message.type !== 'assignment' || !this.isAsking) return;
+    if (message.type !== 'assignment' || this.#state.name !== 'asking') return;
     const load = this.sender.load(message.task.round);
     if (load === null) return this.#giveUp();
     this.#tab!.trainOn(load.own);
@@ -119,6 +150,11 @@ export class Courier {
   }
 
   #onState({ phase, error, ...progress }: VisitState): void {
+    if (this.isWarm) {
+      // The visitor has not asked for anything yet. A failure recurs when they do.
+      if (phase === 'failed') this.close();
+      return;
+    }
     // The ledger says which of two tabs continues.
     if (error?.code === 'replaced') return this.close();
     if (phase === 'failed') return this.sender.onState({ phase, error });

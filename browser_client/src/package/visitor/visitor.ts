@@ -12,7 +12,7 @@ import type { Agreement, Gateway, RunLine, Survey } from '../offer';
 import { secretName, type Settings, Visit, type VisitListeners, type VisitState } from '../visit';
 import type { Keepable } from '../worker/messages';
 import { CountOnce } from './count_once';
-import { Courier, type Load } from './courier';
+import { Courier, type Identity, type Load } from './courier';
 import { entriesOf, Kept, type Ledger } from './kept';
 import { addEntries, deleteEntries, noteUse } from './ledger_edits';
 import type { Edit, Need, Rule, Update } from './rule';
@@ -31,6 +31,7 @@ const QUIET_POLLS = 5;
 interface Owner {
   /** An import of client.js would never end in a bundled page that awaits `add` at its top level. */
   readonly FedbusError: typeof FedbusError;
+  readonly downloadedArtifacts: ReadonlySet<string>;
   readonly gateway: Gateway;
   readonly settings: Settings;
   readonly options: ClientOptions;
@@ -49,6 +50,8 @@ const isEqual = (first: unknown, second: unknown): boolean => JSON.stringify(fir
 
 export class Visitor {
   readonly #tabId = secretName();
+  /** The browser's name at the gateway, unless it has one. */
+  readonly #newName = secretName();
   readonly #run: RunLine;
   readonly #kept: Kept;
   readonly #rule: Rule;
@@ -65,14 +68,14 @@ export class Visitor {
 
   constructor(
     private readonly owner: Owner,
-    private readonly survey: Survey,
+    readonly survey: Survey,
     private model: SharedModel,
   ) {
     this.#run = survey.only!;
     this.#kept = new Kept(owner.gateway.url + this.#run.run, this.#run.started_at);
     this.#rule = ruleOf(this.#run, owner.gateway);
     this.#courier = new Courier({
-      open: (listeners) => this.#openTab(listeners),
+      open: (identity, listeners) => this.#openTab(identity, listeners),
       load: (round) => this.#load(round),
       record: (update, load, predictions) => this.#record(update, load, predictions),
       onReturn: (accepted) => void this.#onReturn(accepted),
@@ -106,7 +109,7 @@ export class Visitor {
     const [agreement] = await Promise.all([this.#agreement(noun, open), this.#edit()]);
     const hasAgreed = this.#kept.contents.size > 0 && isEqual(agreement, this.#kept.ledger?.agreement);
     const polled = this.#poll();
-    if (!hasAgreed && !(await this.owner.ask(agreement.offer))) return false;
+    if (!hasAgreed && !(await this.#askForConsent(agreement))) return false;
     // Only a full browser waits for the poll, which may show that some examples can go.
     if (this.#kept.contents.size + examples.length > MAX_KEPT) await polled;
     await this.#store((before) => this.#withExamples(before, agreement, examples), examples);
@@ -138,8 +141,21 @@ export class Visitor {
     return { ...asked, offer: offerFor(asked, this.#rule.sendsClassSums) };
   }
 
+  /** Opening the model takes most of the time of a first answer, so it happens while the visitor reads. */
+  async #askForConsent(agreement: Agreement): Promise<boolean> {
+    const { artifacts } = this.model;
+    const { lingerMs } = this.#rule;
+    if (lingerMs > 0 && this.owner.downloadedArtifacts.has(artifacts.sha256)) {
+      const name = this.#kept.ledger?.name ?? this.#newName;
+      this.#courier.warmUp({ name, agreement }, artifacts, lingerMs);
+    }
+    const agrees = await this.owner.ask(agreement.offer);
+    if (!agrees && this.#courier.isWarm) this.#courier.close();
+    return agrees;
+  }
+
   #withExamples(before: Ledger | null, agreement: Agreement, examples: readonly Keepable[]): Ledger {
-    const empty = { runStart: this.#run.started_at, name: secretName(), entries: [], judged: 0, corrected: 0 };
+    const empty = { runStart: this.#run.started_at, name: this.#newName, entries: [], judged: 0, corrected: 0 };
     const ledger: Ledger = { ...(before ?? empty), agreement, tab: this.#tabId };
     addEntries(ledger, examples);
     const excess = Math.max(0, ledger.entries.length - MAX_KEPT);
@@ -229,10 +245,11 @@ export class Visitor {
     const courier = this.#courier;
     const { ledger } = this.#kept;
     const isInCharge = ledger?.tab === this.#tabId && ledger.entries.length > 0 && !this.#session.aborted;
-    if (!isInCharge || isOutdated(courier.load, ledger)) courier.close();
+    const mustClose = isInCharge ? isOutdated(courier.load, ledger) : !courier.isWarm;
+    if (mustClose) courier.close();
     if (isInCharge && courier.load === null) {
       const need = this.#need;
-      if (need === 'now') courier.ask();
+      if (need === 'now') courier.ask(ledger);
       else courier.rest(need === 'later' ? Infinity : this.#rule.lingerMs);
     }
     this.#show();
@@ -240,9 +257,8 @@ export class Visitor {
 
   // One place
 
-  #openTab(listeners: VisitListeners): Visit {
+  #openTab({ name, agreement }: Identity, listeners: VisitListeners): Visit {
     const { gateway } = this.owner;
-    const { name, agreement } = this.#kept.ledger!;
     // Measuring the device would take longer than the sums of a few examples.
     const settings = { ...this.owner.settings, isVisitor: true, skipsMeasuring: this.#rule.sendsClassSums };
     const options = { ...this.owner.options, name };
@@ -303,7 +319,7 @@ export class Visitor {
 
   get #activity(): Activity {
     if (this.#hasPollFailed || this.#courier.hasLostConnection) return 'offline';
-    return this.#courier.load !== null || this.#courier.isConnecting ? 'sending' : 'queued';
+    return this.#courier.isSending ? 'sending' : 'queued';
   }
 
   get #phase(): Phase {
