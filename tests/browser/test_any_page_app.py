@@ -110,6 +110,12 @@ async def test_a_server_renders_the_component(app: Path) -> None:
     assert html.strip() == '<progress value="0">idle</progress>'
 
 
+async def test_a_server_renders_the_component_for_visitors(app: Path) -> None:
+    await run_in(app, "npx", "vite", "build", "--ssr", "AskTheModel.jsx", "--outDir", "server")
+    html = await run_in(app, "node", "--input-type=module", "--eval", RENDER.replace("TakePart", "AskTheModel"))
+    assert html.strip() == '<fedbus-client gateway="https://school.example" token="TOKEN"></fedbus-client>'
+
+
 @pytest.mark.parametrize("mode", ["development", "build"])
 @pytest.mark.in_ci("build")
 async def test_an_app_without_engines_learns_from_visitors(

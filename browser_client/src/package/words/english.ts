@@ -111,13 +111,13 @@ export const CONSENT_TO_TRAIN = {
 /** What differs in a protected run. */
 export const CONSENT_WITH_MASKS = {
   consentMasked:
-    'Your device sends {owner} technical data and, encrypted, your answers with numbers that describe your ' +
-    '{examples}. Only totals of at least {visitors} visitors are opened. They name nobody, but can still reveal ' +
-    'your {examples}. So use nothing private.',
+    'Your device sends {owner} technical data and, encrypted, your answers with numbers describing your {examples}. ' +
+    'Only totals of at least {visitors} visitors are opened. They name nobody, but can still reveal your {examples}. ' +
+    'Use nothing private.',
   consentNoise:
     'Your device sends {owner} technical data and, encrypted, what the model learns from your {examples} and ' +
     'answers. That is blurred in totals of at least {visitors} visitors, but may still reveal something. ' +
-    'So use nothing private.',
+    'Use nothing private.',
   sendsEncrypted: 'how well the model did; this and the above are encrypted',
   riskKeys:
     'Whoever runs that server holds all keys. They can decrypt what you send, and perhaps reconstruct your ' +
