@@ -15,6 +15,7 @@ import type {
   SharedOptions,
 } from './api';
 import { labelled, sendable, WorkerCalls } from './calls';
+import { downloadedArtifacts } from './downloaded';
 import { engineSettings } from './env';
 import { FedbusError } from './errors';
 import { Gateway, onlyRun } from './offer';
@@ -43,6 +44,7 @@ export class Model {
     const { run } = onlyRun(await gateway.survey());
     const shared = await gateway.model(run);
     const model = await Model.#open(settings, { ...(await gateway.sourceOf(run, shared.artifacts)), shared }, options);
+    downloadedArtifacts.add(shared.artifacts.sha256);
     model.#newest = () => gateway.model(run);
     return model;
   }
