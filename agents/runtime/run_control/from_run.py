@@ -92,7 +92,13 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
     """
     changes = await with_sites_of(bus, started, config_names(changes))
     run_models = await find_models(bus, started)
-    if changes.get("strategy", started.config.strategy) == CLASS_SUMS:
+    has_class_sums = changes.get("strategy", started.config.strategy) == CLASS_SUMS
+    if started.config.visitors and has_class_sums != started.config.has_class_sums:
+        raise RunFileError(
+            f"the limits for the visitors of {started.run} do not fit the other strategy: only one has class sums",
+            hint="start a new run, without --from",
+        )
+    if has_class_sums:
         _check_new_sums(started, choice)
         choice = 0
     # The result of a fit depends only on the rows, so its successor is the same study from its beginning.
@@ -121,7 +127,7 @@ def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
     if choice or (choice is None and started.config.visitors):
         raise RunFileError(
             f"a run with class sums begins without any answer, so it cannot continue a model of {started.run}",
-            hint="add --round 0 to begin anew with the same settings, or choose another `strategy`",
+            hint="add --round 0 to begin anew with the same settings",
         )
 
 

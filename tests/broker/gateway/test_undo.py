@@ -223,6 +223,8 @@ async def test_only_an_administrator_takes_out_a_round_and_going_back_restores_i
     assert all(row.loss == row.recorded_loss for row in WhatIf(load_recording(path)).by_round(OtherAggregation()))
     with pytest.raises(RunFileError, match="cannot continue"):
         await successor_of(shop.bus, shop.started, None, {})
+    with pytest.raises(RunFileError, match="do not fit"):
+        await successor_of(shop.bus, shop.started, None, {"strategy": "fedavg"})
 
 
 async def test_a_masked_round_is_taken_out_without_its_helper(shop, site, tmp_path):
