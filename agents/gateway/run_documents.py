@@ -10,6 +10,7 @@ import logging
 
 from fedbus.agents.core.client_protocol.runs import RECALLED_EVENTS, Runs
 from fedbus.agents.core.client_protocol.secret_sums import SUM_EVENTS, SecretSums
+from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import ManifestFiles
@@ -77,6 +78,7 @@ class RunDocuments:
         """Add the runs that had finished before the gateway started, for their list and their secret objects."""
         # Many runs share a dataset, so each is read only once. A finished run does not need its users.
         datasets: dict[str, RunDataset] = {}
+        with_visitors: list[str] = []
         async for stored in run_boundaries(self._bus, types=RECALLED_EVENTS):
             if stored.sequence > runs.after:
                 break
@@ -84,12 +86,21 @@ class RunDocuments:
                 if data.dataset.sha256 not in datasets and (dataset := await self._dataset(data)) is not None:
                     datasets[data.dataset.sha256] = dataset.model_copy(update={"users": ()})
                 runs.recall(stored, datasets.get(data.dataset.sha256))
+                if data.config.visitors:
+                    with_visitors.append(data.run)
             else:
                 runs.recall(stored)
             # There may be thousands of runs. Let the event loop serve clients in between.
             await asyncio.sleep(0)
+        for run in with_visitors:
+            await self._recall_choice(runs, run)
         await self._recall_sums(runs.secret_sums)
         runs.finish_recall()
+
+    async def _recall_choice(self, runs: Runs, run: str) -> None:
+        """Read which model the pages of a run get, because the list shows its score."""
+        subjects = [events_of_type(each.TYPE, run) for each in (RunStarted, *CHOICE_EVENTS)]
+        runs.replace_summary(run, [stored async for stored in stored_events(self._bus, subjects)])
 
     async def _recall_sums(self, sums: SecretSums) -> None:
         for run in list(sums.open_runs):

@@ -4,8 +4,8 @@ That is the newest model, unless the run has visitors and held-out examples. The
 evaluated, and for good if it is clearly worse than the best one that pages have had. Comparing it with the last one
 would allow many small losses. Training continues from the newest model, so that a run can recover.
 
-The operator overrules the scores by going back to any model, or by taking answers out of the one that pages have. The
-comparison then begins anew.
+The operator overrules the scores by going back to any model, or by taking answers out of the one that pages have.
+Later models are then compared with that one.
 
 The events alone decide, so gateways, views, exports and the garbage collector agree, also after a restart.
 ``browser_client/src/runs/model_choice.ts`` does the same for the dashboard.
@@ -57,7 +57,7 @@ class ModelChoice:
 
     Attributes:
         round, weights: the model that pages get.
-        newest: the round from whose model training continues.
+        newest: the round of the model that training continues from.
         planned: the latest round with a plan.
         held_back: why pages have not got a round's model.
         went_back: for each round that starts from a model of the operator's choice, the round of that model.

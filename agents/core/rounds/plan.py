@@ -418,7 +418,7 @@ class RunState:
     def _state_for(self, model: Ref, number: int) -> Ref | None:
         """Return the server state of a round that starts from another model than the newest.
 
-        Momentum begins anew. Class sums go back with the model, because the next one is solved from them alone.
+        Momentum is reset. Class sums go back with the model, because the next one is solved from them alone.
         """
         if not self.started.config.has_class_sums:
             return None

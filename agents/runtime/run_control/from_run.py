@@ -127,7 +127,7 @@ def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
     if choice or (choice is None and started.config.visitors):
         raise RunFileError(
             f"a run with class sums begins without any answer, so it cannot continue a model of {started.run}",
-            hint="add --round 0 to begin anew with the same settings",
+            hint="add --round 0 to start over with the same settings",
         )
 
 

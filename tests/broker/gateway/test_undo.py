@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from pathlib import Path
 
 import httpx
@@ -167,6 +168,9 @@ async def test_a_worse_average_reaches_neither_pages_nor_exports_also_after_the_
     model = await site.model_when(lambda model: not model.is_open)
     assert (model.round, model.weights, model.answers) == (0, started.base_model, 0)
     assert (await find_models(site.system.bus, started)).pick(None) == 0
+    async with Shop(site, Path()).at_new_gateway():
+        (line,) = json.loads(await site.visitor("reader").get("/runs"))
+    assert line["accuracy"] == line["base_accuracy"]
 
 
 async def test_taking_out_a_liar_repairs_the_model_at_once_and_keeps_the_open_answers(shop, site, tmp_path):
