@@ -46,7 +46,7 @@ from fedbus.agents.tools.dashboard.settings_form import (
     read_form,
     recommendations,
 )
-from fedbus.bus.broker.settings import inbox_prefix
+from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import OPERATOR
@@ -231,6 +231,11 @@ class RunControl:
 
     async def as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
         """Do some work with the operator's login. Raise MayNotManageError if the gateway lacks it."""
+        async with Bus.connect(self.operators_login(), name="dashboard", wait_s=CONNECT_S) as bus:
+            return await work(bus)
+
+    def operators_login(self) -> BusSettings:
+        """Return how to connect as the operator. Raise MayNotManageError if the gateway cannot."""
         settings = self._driver.bus.connection.settings
         if not self._driver.settings.may_manage_runs(settings):
             raise MayNotManageError
@@ -241,8 +246,7 @@ class RunControl:
                 "inbox_prefix": inbox_prefix(OPERATOR),
             }
             settings = settings.model_copy(update=login)
-        async with Bus.connect(settings, name="dashboard", wait_s=CONNECT_S) as bus:
-            return await work(bus)
+        return settings
 
 
 def reachable(address: str, listens_on: str) -> str:

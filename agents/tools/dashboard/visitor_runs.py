@@ -5,9 +5,7 @@ Building its model can take minutes. So a job builds it and then starts the run,
 
 from __future__ import annotations
 
-import asyncio
-import logging
-from contextlib import closing
+from functools import partial
 
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
@@ -16,20 +14,16 @@ from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.request_body import InvalidRequestError, read_body
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.agents.runtime.run_control.run_commands import begin_run, check_free, new_run_name
+from fedbus.agents.runtime.run_control.run_commands import check_free, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
-from fedbus.agents.tools.dashboard.data_jobs import DataJobs, Job, JobProblem, JobRequest, JobStatus, run_process
+from fedbus.agents.tools.dashboard.data_jobs import DataJobs, JobRequest, run_process
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.agents.tools.dashboard.visitor_form import VisitorForm
-from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import valid_token
 
-log = logging.getLogger(__name__)
-BUILD_PROGRAM = "fedbus.agents.tools.dashboard.visitor_worker"
+START_PROGRAM = "fedbus.agents.tools.dashboard.visitor_worker"
 MAX_OPEN_JOBS = 8
 """Unfinished preparations at which the gateway refuses another run."""
-_UNEXPECTED = JobProblem(code="preparation_failed", message="the run did not start; the gateway's log has the reason")
 
 
 class VisitorRuns:
@@ -49,15 +43,14 @@ class VisitorRuns:
     async def start(self, request: Request) -> Response:
         """Add the job that builds the model, and starts the run and its first round."""
         form = await read_body(request, VisitorForm)
-        form.name = form.name or new_run_name("visitors")
+        form.name = form.name or new_run_name()
         # A gateway without the operator's login fails here, before the slow work.
         await self._runs.as_operator(lambda bus: check_free(bus, valid_token(form.name)))
         for field, problem in self._problems(form).items():
             raise InvalidRequestError(f"{field}: {problem}", hint="correct it in the form")
         if len(self._jobs.unfinished()) >= MAX_OPEN_JOBS:
             raise InvalidRequestError(f"the gateway is preparing {MAX_OPEN_JOBS} other runs", hint="try again later")
-        job = JobRequest(folder=cache_folder(), name=form.name, options=form.model_dump())
-        await self._jobs.add(_job_id(form.name), job, self._build_and_begin)
+        await self._jobs.add(_job_id(form.name), self._job_request(form), partial(run_process, program=START_PROGRAM))
         return JSONResponse({"run": form.name}, 202)
 
     async def state(self, request: Request) -> Response:
@@ -87,27 +80,11 @@ class VisitorRuns:
             problems["name"] = "a run with this name is being prepared"
         return problems
 
-    async def _build_and_begin(self, job: Job) -> None:
-        await run_process(job, BUILD_PROGRAM)
-        if job.report.problem is not None:
-            return
-        try:
-            await asyncio.to_thread(self._begin, VisitorForm.model_validate(job.request.options))
-        except FedbusError as error:
-            job.report = JobStatus(problem=JobProblem(code=error.code, message=error.message, hint=error.hint))
-        except Exception:
-            # As in a request, a fault must not end the gateway.
-            log.exception("cannot start %s", job.request.name)
-            job.report = JobStatus(problem=_UNEXPECTED)
-
-    def _begin(self, form: VisitorForm) -> None:
-        """Start a run whose model is in the cache. This reads and hashes the model, so it needs a thread."""
-        with closing(RunPreparer()) as preparer:
-            run = preparer.prepare(form.request())
-            work = self._runs.as_operator(
-                lambda bus: begin_run(bus, form.name, run.config, run.sources, first_round=True)
-            )
-            asyncio.run(work)
+    def _job_request(self, form: VisitorForm) -> JobRequest:
+        settings = self._runs.operators_login()
+        # A dump hides the secrets.
+        broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
+        return JobRequest(folder=cache_folder(), name=form.name, options={"form": form.model_dump(), "broker": broker})
 
 
 def _job_id(run: str) -> str:

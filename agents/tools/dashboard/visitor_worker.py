@@ -1,14 +1,23 @@
-"""Build the model of a run with visitors into the cache, in a process beside the gateway. See ``data_jobs``."""
+"""Build the model of a run with visitors and start the run, in a process beside the gateway. See ``data_jobs``.
+
+The start is here too, because it loads the model, which would block the gateway for seconds.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from contextlib import AbstractContextManager, closing, nullcontext
 
+from fedbus.agents.runtime.run_control.run_commands import begin_run
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.tools.dashboard.data_jobs import JobRequest, JobStatus
 from fedbus.agents.tools.dashboard.data_worker import UploadListener, serve
 from fedbus.agents.tools.dashboard.visitor_form import VisitorForm
 from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.client import Bus
 
 
 class _StageListener(UploadListener):
@@ -16,12 +25,19 @@ class _StageListener(UploadListener):
         return nullcontext(lambda stage: self._report(JobStatus(stage=stage)))
 
 
-def build(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
-    """Prepare the run of the form in ``request.options``, without starting it."""
+def start(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
+    """Start a run and its first round. The request's options are the ``form``, and the login at the ``broker``."""
+    form = VisitorForm.model_validate(request.options["form"])
     with closing(RunPreparer(_StageListener(report))) as preparer:
-        preparer.prepare(VisitorForm.model_validate(request.options).request())
-    report(JobStatus(is_prepared=True))
+        run = preparer.prepare(form.request())
+        report(JobStatus(is_prepared=True))
+        asyncio.run(_begin(BusSettings(**request.options["broker"]), form.name, run))
+
+
+async def _begin(login: BusSettings, name: str, run: PreparedRun) -> None:
+    async with Bus.connect(login, name="dashboard", wait_s=CONNECT_S) as bus:
+        await begin_run(bus, name, run.config, run.sources, first_round=True)
 
 
 if __name__ == "__main__":
-    serve(build)
+    serve(start)

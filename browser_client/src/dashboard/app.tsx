@@ -40,7 +40,7 @@ export function App({ model }: { model: Model }): JSX.Element {
           )}
           {model.tab !== null && <Tab to={{ view: 'train' }}>Take part</Tab>}
         </nav>
-        <TabChip />
+        {model.sweep === null && <TabChip />}
       </header>
       <main id="main" tabIndex={-1}>
         <LinkBanner />

@@ -151,7 +151,7 @@ export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
   const classes = shortList(model.classes.map(displayName));
   return (
     <p id="sources">
-      {modelText(name)}. It learns from the data of{' '}
+      Model: {modelText(name)}. It learns from the data of{' '}
       {run.playback.view.visitors ? 'visitors' : quantity(run.playback.view.users, 'users')}.{' '}
       {'vocabulary' in model
         ? `It sorts texts into ${counted(model.classes.length)} classes: ${classes}.`

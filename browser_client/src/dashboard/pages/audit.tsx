@@ -91,11 +91,14 @@ export function AuditPage({ run, round, user }: AuditProps): JSX.Element {
               </div>
             ))}
           </dl>
-          {audit.notes.map((note) => (
-            <p key={note} class="lead">
-              {note}
-            </p>
-          ))}
+          <details open={!audit.has_leak}>
+            <summary>How to read this</summary>
+            {audit.notes.map((note) => (
+              <p key={note} class="lead">
+                {note}
+              </p>
+            ))}
+          </details>
         </Card>
       </div>
     </>

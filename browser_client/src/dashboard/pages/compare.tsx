@@ -238,6 +238,8 @@ function ByRun(props: {
   );
 }
 
+const emphasised = (text: string): ComponentChildren => (text === '–' ? text : <b class="main-result">{text}</b>);
+
 function Results({ names, runs }: Compared): JSX.Element {
   const views = runs.map(({ playback }) => playback.view);
   const models = views.map(keptRounds);
@@ -261,7 +263,7 @@ function Results({ names, runs }: Compared): JSX.Element {
           ] as const,
         ]
       : []),
-    [`latest ${name}`, latest(DEFAULT_CRITERION)],
+    [`latest ${name}`, latest(DEFAULT_CRITERION).map(emphasised)],
     [
       `${name === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange} vs. base model`,
       views.map(({ kind, has }, at) => {
