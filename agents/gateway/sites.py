@@ -31,6 +31,7 @@ from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.helpers import error_response, when_changed
 from fedbus.agents.gateway.request_body import Handler, InvalidRequestError, read_body, read_bytes
+from fedbus.agents.gateway.revisions import has_first_revision
 from fedbus.agents.gateway.site_presence import SitePresence
 from fedbus.agents.runtime.pooling import scored_classes
 from fedbus.bus.errors import FedbusError
@@ -105,9 +106,19 @@ class SitePaths:
         return PlainTextResponse("stored\n", 201)
 
     async def joined(self, request: Request) -> Response:
-        """Publish ``user.joined`` with the next ``attempt``, unless the site's latest one says the same."""
+        """Publish a site's answer to a run. If its version cannot take part, tell both it and the coordinator."""
         joined = await read_body(request, UserJoined)
-        await self._open_run(request, joined)
+        started = await self._open_run(request, joined)
+        if not (started.config.has_class_sums and has_first_revision(request.scope)):
+            return await self._publish_answer(joined)
+        response = await self._publish_answer(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
+        if joined.problem is None:
+            # The site logs this, and then reports a problem. It would end if that report were refused too.
+            raise InvalidRequestError("this run needs class sums: upgrade fedbus at this site, and start it again")
+        return response
+
+    async def _publish_answer(self, joined: UserJoined) -> Response:
+        """Publish ``user.joined`` with the next ``attempt``, unless the site's latest one says the same."""
         if (latest := await self._newest(UserJoined, run=joined.run, user=joined.user)) is None:
             attempt = 1
         elif (

@@ -8,11 +8,12 @@ import signal
 
 import pytest
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated, UserJoined
 from tests.commands.conftest import Running, Shell
 from tests.commands.conftest import shell as shell
 from tests.commands.federation import STUDY, Federation, only, patients
 from tests.conftest import BuiltOnce, wait_for
+from tests.text_sites import built_encoder, write_messages
 from tests.upgrade.releases import Version, released
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
@@ -118,3 +119,24 @@ async def test_a_site_of_today_trains_with_a_released_coordinator(shell: Shell, 
     assert await bern.ended(within_s=90) == 0, bern.said
     assert "round 2 at this site: accuracy" in bern.said
     assert "the model of round 2 is in" in bern.said
+
+
+async def test_a_released_site_trains_a_head_for_texts_and_sends_no_class_sums(
+    shell: Shell, old: Version, built_once: BuiltOnce
+) -> None:
+    model = ("--like", "schema.json", "--artifacts", str(built_encoder(built_once) / "artifacts"))
+    federation = await Federation.of(shell, "bern", "lyon")
+    for seed, name in enumerate(federation.tokens):
+        write_messages(shell.folder / f"{name}.csv", seed)
+    bern, _ = await asyncio.gather(join(federation, old, "bern"), federation.join("lyon"))
+    await shell.run("site", "schema", "--label", "label")
+    await federation.start("trained", *model, "--rounds", "1")
+    assert [each.updates for each in only(ModelPublished, await federation.until("trained"))] == [2]
+
+    await federation.start("sums", *model, "--strategy", "class-sums", "--quorum", "0.5")
+    await bern.says("this run needs class sums: upgrade fedbus at this site")
+    await bern.says("this site stays out of the run")
+    events = await federation.until("sums")
+    assert [each.updates for each in only(ModelPublished, events)] == [1]
+    assert [each.problem for each in only(UserJoined, events) if each.user == "bern"] == ["outdated"]
+    assert "Traceback" not in bern.said

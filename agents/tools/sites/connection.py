@@ -126,7 +126,8 @@ class SiteGateway(GatewayConnection):
     async def _deliver(self, path: str, body: bytes, check: Check) -> None:
         async def attempt() -> None:
             check()
-            await self.post(path, body, JSON_TYPE, {})
+            # Earlier gateways ignore the query of these paths.
+            await self.post(path, body, JSON_TYPE, {"revision": str(REVISION)})
 
         async with self._posting:
             check()

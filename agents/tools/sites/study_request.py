@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass
@@ -19,6 +20,7 @@ from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.agents.tools.sites.opening import adds_noise
 from fedbus.agents.tools.sites.study import data_lines, model_line, settings_line
 from fedbus.agents.tools.sites.study_book import SUMMARY, Request
+from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn
 from fedbus.data.wording import count_of, one_line
 
@@ -182,10 +184,11 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
 
 def _revealed_line(run: SiteRun) -> str:
     """Say what class sums tell. The Gram matrix of fewer vectors than features spans exactly these vectors."""
-    features = run.manifest.trainable[0].shape[-1]
+    step = run.manifest.step if isinstance(run.manifest, ArtifactManifest) else None
+    few = f"fewer than about {math.prod(step.features):,}" if step else "few"
     return (
-        "reveals: how frequent each class is, and its average content. If a Gram matrix has fewer than about "
-        f"{features:,} examples, it exposes their vectors: whoever has it can test whether a given example is among "
+        f"reveals: how frequent each class is, and its average content. If a Gram matrix has {few} "
+        "examples, it exposes their vectors: whoever has it can test whether a given example is among "
         "them, find its class, and may reconstruct content. With more, unusual examples can still stand out, and a "
         "crafted encoder can single out any"
     )

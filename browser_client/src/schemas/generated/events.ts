@@ -70,6 +70,7 @@ export const PROBLEMS = {
   last_only: 'it scores only the last model, to save its privacy budget',
   too_noisy: 'its scores would be mostly noise; its own log has the exact ones',
   unapproved: 'it was asked for something else than it has approved',
+  outdated: 'it has to upgrade fedbus for this run',
   undecided: 'it has yet to approve or refuse the study',
   declined: 'it has refused the study',
   held_back: 'it holds back data that have changed',

@@ -17,9 +17,11 @@ from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.cli.site_studies import approve, refuse, studies
 from fedbus.agents.tools.sites.audit import SENT_LOG, audit_lines
+from fedbus.agents.tools.sites.budget import Budget
 from fedbus.agents.tools.sites.connection import SiteGateway, SiteSocket
 from fedbus.agents.tools.sites.consent import Consent, PausedError
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.opening import check_noise, open_learner
 from fedbus.agents.tools.sites.study_book import StudyBook
 from fedbus.agents.tools.sites.study_request import SiteTerms, run_request
 from fedbus.data.tables.schema import CategoryColumn, NumberColumn
@@ -146,3 +148,24 @@ def test_a_quorum_waits_for_an_undecided_site_until_the_deadline(run: SiteRun) -
     attendance.fold(UserJoined(run="heart", user="oslo", problem="declined"))
     excused = [[event.user for event in attendance.excuses(lambda *_: None, now)] for now in (100, 159, 160)]
     assert excused == [["oslo"], ["oslo"], ["bern", "oslo"]]
+
+
+def test_class_sums_need_an_approval_of_class_sums_and_leave_once(run: SiteRun) -> None:
+    asked(run)
+    approve("heart")
+    with pytest.raises(SiteProblemError, match="differs from the study in: sums"):
+        admit(run, sums=9)
+    asked(with_sums := configured(run, strategy="class-sums", rounds=1))
+    studies("heart")
+    approve("heart")
+    admit(with_sums, sums=9)
+    with pytest.raises(PausedError):
+        admit(with_sums, seed=2, sums=9)
+
+
+def test_a_site_with_a_budget_refuses_class_sums(run: SiteRun) -> None:
+    setup = replace(TERMS.setup, budget=Budget(Path(), 3.0))
+    with_sums = configured(run, strategy="class-sums", code_digest="")
+    for step in (check_noise, open_learner):
+        with pytest.raises(SiteProblemError, match="noise protects only"):
+            step(setup, with_sums)
