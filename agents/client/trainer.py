@@ -196,7 +196,7 @@ class EngineTrainer(_BaseTrainer):
                 result = run_task(inputs, task_type, engine, progress, time.monotonic)
                 metrics = result.metrics.model_copy(update=added)
                 self._last_timing = spec.run, (time.monotonic() - started) / max(1, len(examples))
-                return uploads.encode(task, TaskResult(result.delta, metrics, result.state))
+                return uploads.encode(task, replace(result, metrics=metrics))
 
         run, seconds_each = self._last_timing
         is_short = run == spec.run and seconds_each * len(examples) < INLINE_S
