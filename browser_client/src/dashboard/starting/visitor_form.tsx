@@ -32,7 +32,7 @@ const EXAMPLES = {
   },
   multilingual: {
     title: 'Multilingual texts',
-    about: 'Visitors load about 140 MB',
+    about: 'Visitors load about 130 MB',
     classes: 'Rechnung: Zahlungen und Gebühren\nLieferung\nRückgabe',
     help: DESCRIBED,
   },
