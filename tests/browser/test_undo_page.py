@@ -9,6 +9,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, expect
 
+from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.bus.schemas.tokens import new_token
 from tests.broker.gateway import test_undo
 from tests.broker.gateway.test_undo import Shop
@@ -47,7 +48,8 @@ async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: 
     await page.evaluate(AXE.read_text())
     assert await problems_of(page) == []
 
-    liar = page.locator("#visitor-list tr", has_text="eve")
+    lie = await shop.site.event(UpdateSubmitted, count=4)
+    liar = page.locator("#visitor-list tr", has_text=lie.client)
     await liar.get_by_role("button", name="Take out").click()
     await expect(liar).to_contain_text("taken out")
     await expect(pages).to_contain_text("It rests on 6 answers.")
