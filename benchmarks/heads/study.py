@@ -65,7 +65,7 @@ class Study:
         self.artifacts = build_pretrained(source.encoder, self.classes, takes_texts=True, report=print)
         answers = write_examples(self.examples, folder / "answers")
         tested = write_examples(examples[ANSWERS : ANSWERS + TESTED], folder / "tested")
-        fedbus.prepare(answers, folder / "data", held_out=tested, for_model=self.artifacts)
+        fedbus.prepare(answers, folder / "data", held_out=tested, artifacts=self.artifacts)
         self.users = load_dataset(folder / "data" / USERS)
         self.held_out = load_dataset(folder / "data" / HELD_OUT)
         self.features = self._features_of(self.users)

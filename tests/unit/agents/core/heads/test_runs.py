@@ -19,7 +19,7 @@ colours = test_undo.colours
 
 @pytest.fixture(scope="module")
 def simulate(colours):
-    data = fedbus.prepare(colours / "photos", held_out=0.4, for_model=colours / "artifacts")
+    data = fedbus.prepare(colours / "photos", held_out=0.4, artifacts=colours / "artifacts")
     usual = {"strategy": "class-sums", "users": 6, "examples_per_user": 2, "workers": 1, "updates": True}
     return lambda **settings: fedbus.simulate(data=data, model=colours / "artifacts", **usual | settings)
 
