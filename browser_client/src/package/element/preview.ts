@@ -3,6 +3,7 @@
  * failures. A `Client` explains those, but needs more code than an unused page may load.
  */
 import { inStore, resultOf } from '../../objects/database';
+import { authorizedFetch } from '../../objects/requests';
 import type { About } from '../api';
 import { FedbusError } from '../errors';
 import type { RunLine } from '../offer';
@@ -30,9 +31,8 @@ export interface Preview {
 }
 
 /** Return the JSON at an address, or null if the server refuses. Throws FedbusError if it does not answer. */
-async function read<T>(url: string, token?: string): Promise<T | null> {
-  const headers = token ? { Authorization: `Bearer ${encodeURI(token)}` } : {};
-  const response = await fetch(url, { headers, signal: AbortSignal.timeout(TIMEOUT_MS) }).catch(() => null);
+async function read<T>(url: string, token = ''): Promise<T | null> {
+  const response = await authorizedFetch(token)(url, { signal: AbortSignal.timeout(TIMEOUT_MS) }).catch(() => null);
   if (response === null || response.status >= 500) throw await silenceOf(url);
   return response.ok ? response.json().catch(() => null) : null;
 }

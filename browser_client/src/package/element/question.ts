@@ -87,7 +87,8 @@ export class Question {
   }
 
   async #teach(label: Label): Promise<void> {
-    this.#go([this.#ownAnswer(label), h('progress', 'progress', { ariaLabel: this.wording.text('working') })]);
+    const meter = h('progress', 'progress', { ariaLabel: this.wording.text('working') });
+    this.#go([this.#ownAnswer(label), h('small', 'pending', {}, this.wording.text('notSent')), meter]);
     await this.teacher.teach(this.example, label, () => (this.label = label));
     this.#showVerdict();
     this.step.replaceChildren(...this.#firstStep());

@@ -124,12 +124,12 @@ export const CONSENT_WITH_MASKS = {
     '{examples} and answers from it.',
   riskHelpers:
     'The server gets only totals of at least {visitors} visitors. Only together with the other holders of keys ' +
-    '({helpers}) could it decrypt your part. This assumes that the page does what it says, and that the other ' +
-    'visitors are real.',
+    '({helpers}) could it decrypt your part. This assumes that the page and the server do not cheat, and that the ' +
+    'other visitors are real.',
   riskAlone:
     'No noise is added, and each possible answer has its own total. If nobody else in a round gives your answer, ' +
     'your {examples} can be reconstructed from that total, and perhaps from the public model. The total does ' +
-    'not show who sent them, but their content might.',
+    'not show who sent them, but their content might. A right guess can also be confirmed in a larger total.',
   noise: 'Random noise limits what totals reveal about you (ε = {epsilon}, δ = {delta}). A smaller ε is more private.',
   weakNoise:
     'The random noise is too weak for a formal promise (ε = {epsilon}, δ = {delta}). Totals may reveal your {examples}.',
