@@ -28,7 +28,7 @@ class RunContents(TaskTraits):
         backdoor: evaluations measure the backdoor of an attack.
         visitors: rounds have places, which wait for visitors as long as it takes.
         fit: the model comes from sums. The run ends when it has converged, and only its last model counts.
-        sums: updates are sums, of a fit or of classes, so there are no training steps and no clipping.
+        sums: the run is a fit or has class sums. It has no training steps and no clipping.
     """
 
     labels: bool = True

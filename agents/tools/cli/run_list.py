@@ -114,7 +114,8 @@ def run_list(
     has_epsilon = any(summary.spent for summary in summaries)
     columns += ["ε"] * has_epsilon
     is_wide = console.width >= BEST_WIDTH
-    if is_wide and any(summary.models and best_model_text(summary) for summary in summaries):
+    has_best = any(best_model_text(summary) for summary in summaries if summary.models)
+    if is_wide and has_best:
         columns.append("best")
     table = plain_table(columns, sides=f"<<<>>{'>' * has_epsilon}<", padding=(0, 1, 0, 0))
     for summary in summaries:

@@ -33,7 +33,7 @@ export const BEFORE_START = {
   visitors: false,
   /** The model comes from sums. The run ends when it has converged, and only its last model counts. */
   fit: false,
-  /** Updates are sums, of a fit or of classes, so there are no training steps and no clipping. */
+  /** The run is a fit or has class sums. It has no training steps and no clipping. */
   sums: false,
 };
 export type RunContents = Readonly<typeof BEFORE_START>;

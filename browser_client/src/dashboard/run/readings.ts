@@ -190,7 +190,9 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   if (best === null || best.round === shown.round || view.has.visitors) return [];
   const value = valueIn(resultOf(view, best), view.best_by, view.best_by);
   const metric = metricBy(view.best_by, view.kind);
-  const label = `${metric.name} of the ${isOutdone(view, best) ? 'chosen' : 'best'} model: ${roundName(best.round)}`;
+  // On the report half, any other round can have a better value.
+  const mayLookWorse = isOutdone(view, best) || isIndependent(view, best);
+  const label = `${metric.name} of the ${mayLookWorse ? 'chosen' : 'best'} model: ${roundName(best.round)}`;
   return value === null ? [] : [reading({ ...evidence, shown: best }, { metric, value, label }, [])];
 }
 
