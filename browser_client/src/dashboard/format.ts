@@ -78,12 +78,6 @@ export function byteSize(bytes: number): string {
   return bytes < 1e6 ? `${(bytes / 1e3).toFixed(bytes < 1e4 ? 1 : 0)} kB` : `${(bytes / 1e6).toFixed(1)} MB`;
 }
 
-/** Format bytes as a number of megabytes with three significant digits, as reports do: "0.0168", "1,240". */
-export function megabytes(bytes: number): string {
-  if (Number.isNaN(bytes)) return NONE;
-  return bytes < 1e8 ? toSignificant(bytes / 1e6) : counted(Math.round(bytes / 1e6));
-}
-
 /** Format the completed rounds: "3 / 10". A run that needed fewer than planned has only their number. */
 export function roundsText(view: RunView): string {
   const isOpenEnded = view.has.fit || view.rounds_planned === NO_LAST_ROUND;
