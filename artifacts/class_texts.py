@@ -37,8 +37,10 @@ def as_words(name: str) -> str:
     is_identifier = len(words) > 1 and " " not in name
     if not is_identifier:
         return name.replace("_", " ").strip() or name
-    # Abbreviations keep their capitals, unless the whole name is written in them.
-    return " ".join(word.lower() if word.istitle() or name.isupper() else word for word in words)
+    if name.isupper():
+        return " ".join(words).lower()
+    # Abbreviations keep their capitals.
+    return " ".join(word.lower() if word.istitle() else word for word in words)
 
 
 def _starts_word(name: str, at: int) -> bool:

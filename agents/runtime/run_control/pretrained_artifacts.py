@@ -52,7 +52,8 @@ def build_pretrained(
     """
     descriptions: Mapping[str, str] = {}
     if isinstance(classes, DescribedClasses):
-        classes, descriptions = classes.names, classes.descriptions
+        descriptions = classes.descriptions
+        classes = classes.names
     folder = cache_folder() / "models" / _name(model, classes, descriptions)
     if _is_built(folder):
         return folder
