@@ -68,10 +68,12 @@ async def test_an_unused_element_loads_little_and_names_its_download(school: Sch
 
 
 def tiny_encoder(folder: Path) -> str:
+    from torch import manual_seed
     from transformers import DistilBertConfig, DistilBertModel
 
     from tests.unit.artifacts.test_text_classifier import SIZES, with_tokenizer
 
+    manual_seed(0)
     DistilBertModel(DistilBertConfig(dim=16, n_layers=1, n_heads=2, hidden_dim=8, **SIZES)).save_pretrained(folder)
     return str(with_tokenizer(folder))
 
@@ -157,3 +159,11 @@ async def test_a_page_says_that_the_server_is_down_and_recovers(school: School, 
         await expect(part(page, "done")).to_contain_text("Your answer has arrived.")
         await expect(part(page, "error")).to_be_hidden()
         visitor.errors[:] = [error for error in visitor.errors if url not in error]
+
+
+async def test_a_blocked_request_is_not_taken_for_an_outage(school: School, chromium: Browser) -> None:
+    path = page_with(school, 'token="TOKEN"')
+    async with school.site.visit(chromium, path, policy="connect-src 'none'") as visitor:
+        await hinted(visitor, "[content_policy]")
+        await expect(part(visitor.page, "error")).to_have_text("This is not available on this page at the moment.")
+        visitor.errors.clear()

@@ -254,7 +254,7 @@ async def test_a_visitor_corrects_a_text_among_many_classes(school: School, chro
         await page.get_by_label("Your text").fill("<i>win a free prize")
         await part(page, "ask").click()
         await button(page, "Wrong").click()
-        await page.get_by_label("Search 1000 answers").fill("77")
+        await page.get_by_label("Search 1,000 answers").fill("77")
         await check_accessibility(page)
         await button(page, "<b>771").click()
         await button(page, "Agree").click()
