@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,16 +16,25 @@ import pytest_asyncio
 from playwright.async_api import Browser, Page
 from websockets.asyncio.client import connect
 
+from fedbus.agents.client.objects import ClientObjects
+from fedbus.agents.client.trainer import EngineTrainer
 from fedbus.agents.core.client_protocol import messages as m
 from fedbus.agents.core.learning.class_sums import ClassSums
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
-from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
+from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.undo import go_back
 from fedbus.agents.tools.analysis.verify import verify_run
+from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.data.preparing.options import Preparation
+from fedbus.run_settings import request_of
+from tests.broker.gateway.test_undo import colours  # noqa: F401
 from tests.broker.gateway.test_visitors import queue_up
 from tests.browser.any_page import HELPERS, School, school_with_site
 from tests.browser.test_visitors_in_any_page import check_traffic
@@ -90,7 +100,9 @@ class Run:
         async with self.school.site.visit(self.chromium) as visitor:
             await self.load(visitor.page, gateway)
             yield visitor.page
-            visitor.errors[:] = [error for error in visitor.errors if not (gateway and "net::ERR" in error)]
+            if gateway:
+                # Requests fail while this gateway is down or starting.
+                visitor.errors[:] = [error for error in visitor.errors if not re.search("net::ERR|503", error)]
 
     async def load(self, page: Page, gateway: str = "") -> None:
         await page.goto(f"{self.school.site.origin}/blank.html")
@@ -205,6 +217,7 @@ async def test_the_answers_of_two_tabs_outlast_a_dropped_round_and_a_restart_of_
     await run.start("restart")
     system, origins = run.school.system, [run.school.site.origin]
     await asyncio.gather(run.other("a").visit(), run.other("b").visit())
+    await run.event(RoundPlanned, 2)
     async with contextlib.AsyncExitStack() as browser:
         async with system.gateway(origins=origins) as url:
             first = await browser.enter_async_context(run.page(url))
@@ -216,6 +229,8 @@ async def test_the_answers_of_two_tabs_outlast_a_dropped_round_and_a_restart_of_
         await run.event(RoundPlanned, 3)
         async with system.gateway(origins=origins, port=int(url.rpartition(":")[2])):
             await answer(first, 3)
+            await first.wait_for_function("client.state.visitor.model === 0")
+            await shows(first, 3)
             number = await run.other().visit()
             assert await run.answers_in_model(number - 1) == 3 + 1
 
@@ -255,3 +270,25 @@ async def test_a_released_page_gets_no_place_and_is_told_why(run: Run) -> None:
             reply = m.parse_server_message(await socket.recv())
     assert reply.code == "version"
     assert "too old for a run with --strategy class-sums" in reply.message
+
+
+async def test_a_tab_and_a_native_client_send_the_same_sums_of_a_simulated_user(
+    run: Run, request: pytest.FixtureRequest, tmp_path: Path
+) -> None:
+    folder, bus = request.getfixturevalue("colours"), run.school.system.bus
+    prepare_data(Preparation(folder / "photos", tmp_path / "data", held_out=0.2, model=folder / "artifacts"))
+    settings = {"strategy": "class-sums", "users": 1, "examples_per_user": 12}
+    with contextlib.closing(RunPreparer()) as preparer:
+        prepared = preparer.prepare(request_of(settings, tmp_path / "data" / "users", folder / "artifacts"))
+        await begin_run(bus, "simulated", prepared.config, prepared.sources, first_round=True)
+    run.name, run.token = "simulated", await run.school.token("simulated")
+
+    objects = ClientObjects(Address(run.school.site.gateway, run.token), tmp_path)
+    native = await EngineTrainer(objects).run(await run.event(TaskAssigned), lambda _: None)
+    await objects.close()
+    async with run.page():
+        assert await run.answers_in_model() == 12
+
+    of_tab = await bus.objects.get((await run.event(UpdateSubmitted)).update)
+    first, second = (np.frombuffer(data, "<i8") / 2**32 for data in (of_tab, native.data))
+    np.testing.assert_allclose(first, second, rtol=0.01, atol=0.05)

@@ -135,7 +135,10 @@ export class Client {
   async #surveyForAnswer(): Promise<Survey> {
     const gateway = this.#gateway();
     const earlier = this.#visitor?.survey;
-    return earlier ? { ...earlier, ...(await gateway.runs(earlier.isForOneRun)) } : gateway.survey();
+    if (earlier === undefined) return gateway.survey();
+    const runs = await gateway.runs(earlier.isForOneRun);
+    // A gateway that has just restarted lists no run yet.
+    return runs.only === undefined ? earlier : { ...earlier, ...runs };
   }
 
   /** Copy examples now, and pass them to `work` after those of all earlier calls. */

@@ -90,6 +90,8 @@ export class Courier {
     const tab = this.#open(identity);
     this.#state = { name: 'asking', since: performance.now() };
     tab.askForPlace();
+    // After an outage, the next attempt could be half a minute away.
+    if (this.hasLostConnection) tab.reconnect();
   }
 
   /** Ask for no place, and close after so many milliseconds. */
