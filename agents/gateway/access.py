@@ -119,10 +119,15 @@ class Access:
                 log.info("refused %s: %s", escaped(address), error.message)
             raise
 
-    def check_origin(self, grant: Grant, origin: str | None, *, code: str = "origin_refused") -> None:
-        """Raise AccessRefusedError with ``code`` if a page has an ``unlisted_origin`` that its token does not name."""
-        if origin is not None and not self.origins.is_named_by(origin, grant.token_id):
-            raise AccessRefusedError(code, f"this token is not for {origin}; {how_to_admit(origin, grant.run)}")
+    def check_origin(self, grant: Grant, origin: str | None, *, is_socket: bool = False) -> None:
+        """Raise AccessRefusedError if a page has an ``unlisted_origin`` that its token does not name."""
+        if origin is None or self.origins.is_named_by(origin, grant.token_id):
+            return
+        message = f"this token is not for {origin}; {how_to_admit(origin, grant.run)}"
+        if is_socket:
+            # Clients of all versions know this code, and stop.
+            raise AccessRefusedError("token", message)
+        raise AccessRefusedError("origin_refused", message)
 
     async def _look_up(self, token: str) -> None:
         """Ask the broker for a token that may have been created after the latest update."""

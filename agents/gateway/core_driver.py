@@ -360,8 +360,7 @@ class CoreDriver:
 
         try:
             grant = await self.access.check(hello.token, "work", connection.address)
-            # Clients of all versions stop after the code `token`.
-            self.access.check_origin(grant, state.origin, code="token")
+            self.access.check_origin(grant, state.origin, is_socket=True)
             if grant.site is not None:
                 hello = hello.model_copy(update={"client": grant.site})
             elif grant.run is not None or hello.visitor:

@@ -142,7 +142,9 @@ async def _begin(
     console.print(f"{run}: {' and '.join(users)}, {config.rounds_in_words}, {method}")
     if config.visitors:
         console.print(
-            f"get a link and HTML for visitors with: fedbus token create --role train --run {run}", soft_wrap=True
+            f"get a link and HTML for visitors with: fedbus token create --role train --run {run} "
+            "--origin https://shop.example",
+            soft_wrap=True,
         )
     if start_round:
         console.print(f"round 1 started; follow it with: fedbus watch {run}")

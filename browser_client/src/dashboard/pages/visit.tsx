@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { openRuns } from '../../gateway/api';
-import { useDroppedFiles, useModel } from '../context';
+import { useModel } from '../context';
 import { ClientElement } from '../embed/client_element';
 import { Demands, Obstacle, obstacleOf, OwnConsent, useOffer } from '../parts/consent';
 import { Heading } from '../parts/elements';
@@ -15,8 +15,6 @@ export function VisitPage(): JSX.Element {
   useEffect(() => {
     if (isAllowed && offer.terms !== null) tab!.demands.remember(offer.terms);
   }, [isAllowed, offer]);
-  // A dropped photo is no recording.
-  useDroppedFiles(() => undefined, null);
   return (
     <div class="visit">
       <Heading title={`Take part in ${visitedRun}`} />

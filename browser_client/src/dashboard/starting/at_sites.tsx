@@ -1,6 +1,7 @@
 /** "Train at sites": lead through the commands, and show which sites have joined. */
 import type { JSX } from 'preact';
-import { openRuns } from '../../gateway/api';
+import { useRef } from 'preact/hooks';
+import { isOpen } from '../../gateway/answers';
 import { literal, record, text } from '../../schemas/checks';
 import { WITHHELD } from '../../schemas/generated/events';
 import type { SiteState } from '../../schemas/generated/gateway';
@@ -23,13 +24,13 @@ const DATA = {
 };
 
 export function AtSites({ gateway }: { gateway: string }): JSX.Element {
-  const { sites, runList } = useModel();
+  const { sites } = useModel();
   const [form, setForm] = useDraft('site-form', Form, { names: '', data: 'table', column: '' });
   const invited = sites.filter(({ state }) => state !== 'revoked');
   const connected = sites.filter(({ state }) => state === 'connected').map(({ site }) => site);
-  const running = openRuns(runList?.filter((line) => line.is_at_sites) ?? []);
+  const started = useStartedRuns();
   // Each of the first three steps is done once its list has an entry.
-  const current = [invited, connected, running, []].findIndex((list) => list.length === 0) + 1;
+  const current = [invited, connected, started, []].findIndex((list) => list.length === 0) + 1;
   return (
     <div class="one-column">
       <Heading title="Train at sites" />
@@ -71,10 +72,10 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
           </small>
         </Step>
         <Step title="Follow it" state={stateAt(4, current)}>
-          {running.length === 0 && <p class="lead">The run appears here as soon as it has started.</p>}
-          {running.map((run) => (
+          {started.length === 0 && <p class="lead">The run appears here as soon as it has started.</p>}
+          {started.map((run) => (
             <p key={run}>
-              <Link to={{ view: 'run', run }}>{run}</Link> has started. A site that asks runs{' '}
+              <Link to={{ view: 'run', run }}>{run}</Link> has started. A site with <code>--ask</code> joins it after{' '}
               <code>fedbus site approve {run}</code>
             </p>
           ))}
@@ -82,6 +83,15 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
       </ol>
     </div>
   );
+}
+
+/** Return the runs at sites that were not over when this view opened. A run from sums can end within seconds. */
+function useStartedRuns(): readonly string[] {
+  const { runList } = useModel();
+  const earlier = useRef<ReadonlySet<string> | null>(null);
+  if (runList === null) return [];
+  earlier.current ??= new Set(runList.filter((line) => !isOpen(line)).map(({ run }) => run));
+  return runList.filter((line) => line.is_at_sites && !earlier.current!.has(line.run)).map(({ run }) => run);
 }
 
 function Invite(props: { gateway: string; names: string; onChange: (names: string) => void }): JSX.Element {

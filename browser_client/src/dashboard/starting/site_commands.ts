@@ -4,7 +4,7 @@
 const MODELS = {
   table: '--model additive',
   texts: '--model sentence-transformers/all-MiniLM-L6-v2 --strategy class-sums',
-  photos: '--model facebook/dinov2-small --strategy class-sums',
+  photos: '--model timm/mobilenetv3_small_100.lamb_in1k --strategy class-sums',
 };
 type SiteData = keyof typeof MODELS;
 
