@@ -82,6 +82,8 @@ def prepare_for_visitors(request: RunRequest, folder: Path, listener: Preparatio
     if trusted := request.source("trusted"):
         sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", listener))
         _check_trusted(sources, trusted, listener)
+    elif has_class_sums:
+        listener.note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
     if "classes" in request.settings.get("sources", {}) and "strategy" not in request.settings:
         listener.note(f"{OPTION} would learn new classes from far fewer answers")
     return replace(run, sources=sources)

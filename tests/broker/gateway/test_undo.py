@@ -97,14 +97,14 @@ class Shop:
         examples, self._labels = task_type.decode(await self.bus.objects.get(self.photos))
         self._features = UserFeatures(task_type, engine, examples).at(slice(None))
 
-    async def answer(self, name: str, *, lies: bool = False) -> None:
-        """Send a right answer for each colour, or wrong answers for all photos."""
+    async def answer(self, name: str, *, lies: bool = False, factor: int = 1) -> None:
+        """Send a right answer for each colour, or wrong answers for all photos. ``factor`` inflates the sums."""
         shown = slice(None) if lies else [0, -1]
         labels = 1 - self._labels if lies else self._labels
         sums = ClassSums.of(self._features[shown], labels[shown], len(COLOURS))
         counts = {"examples": sums.examples, "trained_images": sums.examples, "mismatched_images": 0}
         metrics = UpdateMetrics(predictions=(), own_examples=True, **counts)
-        result = TaskResult(np.zeros(0, np.float32), metrics, sums=sums.integers())
+        result = TaskResult(np.zeros(0, np.float32), metrics, sums=factor * sums.integers())
         visitor = self.site.visitor(name)
         async with visitor.connected():
             place = await visitor.place()
@@ -286,3 +286,14 @@ async def test_tokens_for_training_and_watching_read_no_sums_and_no_trusted_exam
     await shop.refuses("has ended", rounds=[1])
     async with shop.at_new_gateway():
         await check()
+
+
+async def test_impossible_sums_are_rejected_and_the_other_answers_count(shop, site, tmp_path):
+    await shop.start(3)
+    await shop.answer("ann")
+    await shop.answer("bob")
+    await shop.answer("eve", factor=1_000)
+
+    assert (await site.model_when(lambda model: model.round == 1)).answers == 4
+    assert (await site.event(RoundClosed, 1)).rejected == 1
+    await replayed(site, tmp_path / "run.jsonl", "all")
