@@ -193,7 +193,7 @@ def keep(name: str, picture: bytes) -> None:
 async def run(page: Page) -> None:
     """Show a finished run."""
     await go(page, "runs/shop")
-    await page.set_viewport_size({"width": WIDTH, "height": 1270})
+    await page.set_viewport_size({"width": WIDTH, "height": 1060})
     await expect(page.locator(".correction canvas[width]")).to_have_count(7)
     await expect(page.locator(".heading .chip")).to_have_text("completed")
 
@@ -201,19 +201,14 @@ async def run(page: Page) -> None:
 async def privacy(page: Page) -> None:
     """Show a finished protected run."""
     await go(page, "runs/clinics")
-    await page.set_viewport_size({"width": WIDTH, "height": 1020})
+    await page.set_viewport_size({"width": WIDTH, "height": 872})
     await expect(page.locator(".heading .chip")).to_have_text(["completed", "masked"])
 
 
 async def new_run(page: Page) -> None:
-    """Fill in the form for a new run."""
-    await go(page, "new/try")
-    await page.get_by_text("All settings").click()
-    await page.get_by_label("Name").fill("market")
-    await page.get_by_label("Users", exact=True).fill("40")
-    await page.get_by_label("Rounds", exact=True).fill("6")
-    await expect(page.locator("#command")).to_contain_text("--rounds 6")
-    await page.set_viewport_size({"width": WIDTH, "height": 850})
+    """Show the three ways to start a run."""
+    await go(page, "new")
+    await page.set_viewport_size({"width": WIDTH, "height": 480})
 
 
 async def own_data(page: Page) -> None:
@@ -267,7 +262,7 @@ async def time_machine(page: Page) -> None:
 async def compare(page: Page) -> None:
     """Compare two runs."""
     await go(page, "compare/shop/bazaar")
-    await expect(page.locator("#differences")).to_contain_text("augmentation")
+    await expect(page.locator("#differences")).to_contain_text("Augmented copies")
 
 
 async def take_part(page: Page) -> None:
@@ -434,7 +429,7 @@ async def sites() -> None:
         fedbus = await stack.enter_async_context(started("native:1"))
         playwright = await stack.enter_async_context(async_playwright())
         browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
-        page = await browser.new_page(viewport={"width": 1320, "height": 1160}, color_scheme="light")
+        page = await browser.new_page(viewport={"width": 1320, "height": 1060}, color_scheme="light")
         invitations = re.findall(r"site join \S+ --token \S+", await fedbus("site", "invite", *rows))
         for (name, count), invitation in zip(rows.items(), invitations, strict=True):
             patients = [[round(draw.gauss(0, 1), 2) for _ in range(40)] for _ in range(count)]
@@ -530,6 +525,7 @@ async def corrected(report: Path) -> None:
 
 async def main(names: list[str]) -> None:
     """Take the screenshots with these names, or all."""
+    expect.set_options(timeout=120_000)
     if names and names[0].endswith(".html"):
         await corrected(Path(names[0]))
         return
@@ -554,6 +550,7 @@ async def main(names: list[str]) -> None:
             await page.goto(address)
             await expect(page.locator(".top .chip")).to_have_text("connected")
             await open_view(page)
+            await expect(page.locator(".quality[aria-busy]")).to_have_count(0)
             # Curves are drawn only after the layout is complete.
             await page.wait_for_timeout(500)
             keep(name, await page.screenshot())
