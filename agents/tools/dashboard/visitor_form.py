@@ -9,6 +9,7 @@ from typing import Literal
 
 from pydantic import Field
 
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.visitors import MAX_PLACES
 from fedbus.agents.gateway.request_body import Body
 from fedbus.agents.tools.starting.request import OPTIONS, RunRequest
@@ -22,7 +23,6 @@ ENCODERS: dict[Examples, str] = {
     "photos": "facebook/dinov2-small",
 }
 """The model for what visitors bring. The form cannot name another, which could be a path on the gateway's machine."""
-STRATEGY = "class-sums"
 _BEFORE_DESCRIPTION = re.compile(r":(?:\s|$)|\N{FULLWIDTH COLON}|\t")
 """The colon in ``16:9`` belongs to the name. A tab comes from two columns of a spreadsheet."""
 _COMMA = re.compile(r"[,\N{FULLWIDTH COMMA}\N{IDEOGRAPHIC COMMA}]")
@@ -54,7 +54,7 @@ class VisitorForm(Body):
     def request(self) -> RunRequest:
         """Return the request of a form without problems."""
         settings = {
-            "strategy": STRATEGY,
+            "strategy": CLASS_SUMS,
             "visitors": {"places": int(self.visitors)},
             "sources": {"model": ENCODERS[self.examples], "classes": [self._classes_option()]},
         }
@@ -64,7 +64,7 @@ class VisitorForm(Body):
         """Return the command that starts the run of a form without problems."""
         name = ["--name", self.name] if self.name else []
         model = ["--model", ENCODERS[self.examples], "--classes", self._classes_option()]
-        rounds = ["--strategy", STRATEGY, "--visitors", str(int(self.visitors)), "--start-round"]
+        rounds = ["--strategy", CLASS_SUMS, "--visitors", str(int(self.visitors)), "--start-round"]
         return shlex.join(["fedbus", "run", "start", *name, *model, *rounds])
 
     def _described(self) -> list[tuple[str, str]]:
