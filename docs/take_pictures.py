@@ -268,6 +268,7 @@ async def compare(page: Page) -> None:
 async def take_part(page: Page) -> None:
     """Show a tab that trains, and the QR code for other devices."""
     await go(page, "train")
+    await page.set_viewport_size({"width": WIDTH, "height": 1000})
     # The gateway's own answer would contain this machine's address.
     invited = {"url": "https://fedbus.example/#/train?token=shown-once", "hours": 12, "clients": 20}
     await page.route("**/invitations", lambda route: route.fulfill(json=invited))

@@ -83,6 +83,11 @@ export function runJson(view: RunView): object {
           corrections: view.visitors.counts()[1]?.[1] ?? null,
           pools: view.visitors.pools,
           shared_round: view.visitors.shared_round,
+          held_back:
+            view.visitors.choice.held_back.get(view.visitors.choice.newest) === 'worse'
+              ? view.visitors.choice.newest
+              : null,
+          head: view.visitors.choice.models.get(view.visitors.shared_round)!.head,
         }
       : undefined,
     kind: view.started_at === null ? null : view.kind,
