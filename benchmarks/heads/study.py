@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import importlib
+import warnings
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -103,7 +104,10 @@ class Study:
     def pooled(self, answers: Integers) -> Score:
         """Score scikit-learn's logistic regression with its default penalty, on the features of these examples."""
         regression = importlib.import_module("sklearn.linear_model").LogisticRegression(max_iter=1_000)
-        regression.fit(self.features[answers], self.users.labels[answers])
+        with warnings.catch_warnings():
+            # It takes many classes among few answers for a quantity.
+            warnings.filterwarnings("ignore", "The number of unique classes")
+            regression.fit(self.features[answers], self.users.labels[answers])
         probabilities = np.zeros((len(self._tested), len(self.classes)))
         probabilities[:, regression.classes_] = regression.predict_proba(self._tested)
         return self._score(probabilities)

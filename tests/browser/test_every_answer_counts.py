@@ -292,3 +292,19 @@ async def test_a_tab_and_a_native_client_send_the_same_sums_of_a_simulated_user(
     of_tab = await bus.objects.get((await run.event(UpdateSubmitted)).update)
     first, second = (np.frombuffer(data, "<i8") / 2**32 for data in (of_tab, native.data))
     np.testing.assert_allclose(first, second, rtol=0.01, atol=0.05)
+
+
+async def test_beside_the_shared_model_a_later_answer_starts_no_worker(run: Run) -> None:
+    await run.start("quick")
+    async with run.page() as page:
+        load = "async ([at, token]) => { model = await (await import(`${at}/client.js`)).Model.shared(at, {token}) }"
+        await page.evaluate(load, [run.school.site.gateway, run.token])
+        await answer(page, 1)
+        workers = []
+        page.on("worker", lambda worker: workers.append(worker))
+        await answer(page, 2)
+        assert not workers
+
+        await page.evaluate("model.close()")
+        await answer(page, 3)
+        assert workers

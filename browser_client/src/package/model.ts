@@ -15,7 +15,7 @@ import type {
   SharedOptions,
 } from './api';
 import { labelled, sendable, WorkerCalls } from './calls';
-import { downloadedArtifacts } from './downloaded';
+import { downloadedArtifacts, readyWorkers } from './downloaded';
 import { engineSettings } from './env';
 import { FedbusError } from './errors';
 import { Gateway, onlyRun } from './offer';
@@ -43,7 +43,10 @@ export class Model {
     const gateway = Gateway.at(address, token);
     const { run } = onlyRun(await gateway.survey());
     const shared = await gateway.model(run);
-    const model = await Model.#open(settings, { ...(await gateway.sourceOf(run, shared.artifacts)), shared }, options);
+    const source = await gateway.sourceOf(run, shared.artifacts);
+    const model = await Model.#open(settings, { ...source, shared }, options);
+    // With classes of its own, the model would give labels other indices than the run.
+    if (!('classes' in options)) readyWorkers.set(model.#calls, source);
     downloadedArtifacts.add(shared.artifacts.sha256);
     model.#newest = () => gateway.model(run);
     return model;
@@ -87,6 +90,8 @@ export class Model {
     const request = Promise.all([labelled(examples, labels), held]).then(([training, validation]) => {
       return { training, validation, epochs, batchSize, learningRate, shuffle, seed };
     });
+    // An answer must not wait for the end of a training.
+    readyWorkers.delete(this.#calls);
     return this.#calls.call('fit', request, options);
   }
 
@@ -112,6 +117,7 @@ export class Model {
 
   /** End the worker and free its memory. Unfinished calls reject. */
   close(): void {
+    readyWorkers.delete(this.#calls);
     this.#calls.close();
   }
 }

@@ -4,7 +4,7 @@ import { NAME } from '../schemas/generated/constants';
 import type { ClientOptions, Examples, Labels, Offer, Phase, StateWith } from './api';
 import { labelled, WorkerCalls } from './calls';
 import { watchPolicy } from './content_policy';
-import { downloadedArtifacts } from './downloaded';
+import { downloadedArtifacts, readyWorkers } from './downloaded';
 import { engineSettings, fileMissing, makeWorker } from './env';
 import { FedbusError } from './errors';
 import { IDLE } from './idle';
@@ -12,7 +12,7 @@ import { type Agreement, Gateway, onlyRun, type OwnKind, type RunLine, type Surv
 import type { Visit, VisitState } from './visit';
 import type { Visitor } from './visitor/visitor';
 import type { ConvertRequest } from './worker/local_model';
-import type { Converted, Labelled } from './worker/messages';
+import type { Converted, Labelled, RunSource } from './worker/messages';
 
 export type ClientState = StateWith<FedbusError>;
 
@@ -152,11 +152,23 @@ export class Client {
 
   async #convert<M extends 'convert' | 'convertEach'>(method: M, sent: Labelled, { run, artifacts }: RunLine) {
     const { renamed, cacheBytes } = engineSettings();
-    const source = await this.#gateway().sourceOf(run, artifacts!);
+    const gateway = this.#gateway();
+    const convertIn = (worker: WorkerCalls, source: RunSource) =>
+      worker.call(method, { ...sent, source, cacheBytes } satisfies ConvertRequest as never);
+    for (const [worker, source] of readyWorkers) {
+      const isSameModel =
+        source.url === gateway.url && source.run === run && source.artifacts.sha256 === artifacts!.sha256;
+      if (!isSameModel) continue;
+      try {
+        return await convertIn(worker, source);
+      } catch (error) {
+        if ((error as FedbusError).code !== 'closed') throw error;
+        readyWorkers.delete(worker);
+      }
+    }
+    const source = await gateway.sourceOf(run, artifacts!);
     const calls = new WorkerCalls([source.url, ...Object.values(renamed!)]);
-    return calls
-      .call(method, { ...sent, source, cacheBytes } satisfies ConvertRequest as never)
-      .finally(() => calls.close());
+    return convertIn(calls, source).finally(() => calls.close());
   }
 
   async #visitorOf(survey: Survey): Promise<Visitor> {

@@ -51,6 +51,10 @@ export class ConsentForm {
     return new Promise((resolve) => (this.#resolve = resolve));
   }
 
+  get isOpen(): boolean {
+    return this.node.hasChildNodes();
+  }
+
   /** Close the consent, if it is open. */
   answer(agrees: boolean): void {
     this.node.replaceChildren();

@@ -1,5 +1,5 @@
 /** The view for a run with visitors: the visitor asks the shared model, corrects it, and sees the next model. */
-import type { Device, Example, Progress, VisitorStatus } from '../api';
+import type { ConsentFacts, Device, Example, Progress, VisitorStatus } from '../api';
 import { Client, type ClientState, type FedbusError, Model } from '../client';
 import { CORRECTING, ERRORS, FORMS, FRONT, STATUS } from '../words/english';
 import { statusText } from '../words/status';
@@ -68,7 +68,7 @@ class Correcting {
     front.onUse = (example) => this.use(example);
 
     this.#options = { token: attribute('token') ?? '', device: (attribute('device') ?? 'auto') as Device };
-    this.#client = new Client(host.gateway!, { ...this.#options, consent: ({ facts }) => this.#consent.ask(facts!) });
+    this.#client = new Client(host.gateway!, { ...this.#options, consent: ({ facts }) => this.#askForConsent(facts!) });
     restartAfterOutages(this.#client, signal);
     const unsubscribe = this.#client.subscribe(() => this.#follow());
     signal.addEventListener('abort', () => {
@@ -187,6 +187,12 @@ class Correcting {
     });
   }
 
+  #askForConsent(facts: ConsentFacts): Promise<boolean> {
+    const agrees = this.#consent.ask(facts);
+    this.#render();
+    return agrees;
+  }
+
   async #forget(id?: string): Promise<void> {
     if (id === undefined) this.#pending.clear();
     await this.#client.forget(id);
@@ -235,6 +241,8 @@ class Correcting {
     const { phase, visitor } = this.#client.state;
     if (visitor === null || phase === 'failed') return undefined;
     const { status } = visitor;
+    const hasAgreed = visitor.examples.length > 0 && !this.#consent.isOpen;
+    if (hasAgreed && this.#pending.size > 0) return { ...status, answers: 'sending', model: null };
     const isAnswering = this.#pending.size > 0 || this.#question?.isAnswered === false;
     return isAnswering && status.answers === 'arrived' ? { ...status, answers: null, model: null } : status;
   }

@@ -103,16 +103,23 @@ export class LocalModel {
 
   /** Convert a visitor's examples for the model of a run at a gateway. */
   async convert(request: ConvertRequest, call: Call): Promise<Converted & { names: Labelled['labels'] }> {
-    const { source, cacheBytes } = request;
-    this.page.watch([source.url]);
-    const files = await ModelFiles.ofRun(source, cacheBytes);
+    const { files, converter } = await this.#converterFor(request);
     const { manifest } = files;
-    const converter = new Converter(manifest, manifest.model.classes, (file) => files.get(file), Table.of(source));
     const labels = await converter.labels(request).catch(hinting("Give one of the run's classes for each example."));
     const input = inputOf(manifest);
     const shard = await converter.shard(request.examples, call.proceed);
     const names = quantityOf(manifest) ? request.labels : labels.map((index) => manifest.model.classes[index]!);
     return { noun: input === 'vectors' ? 'examples' : input, labels, names, shard };
+  }
+
+  /** Return the converter of the loaded model, which is that of the run, or else open one. */
+  async #converterFor({ source, cacheBytes }: ConvertRequest): Promise<Pick<Loaded, 'files' | 'converter'>> {
+    if (this.#model) return this.#model;
+    this.page.watch([source.url]);
+    const files = await ModelFiles.ofRun(source, cacheBytes);
+    const { manifest } = files;
+    const converter = new Converter(manifest, manifest.model.classes, (file) => files.get(file), Table.of(source));
+    return { files, converter };
   }
 
   /** Convert examples so that the browser can keep and delete each one. */
