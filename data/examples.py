@@ -135,8 +135,10 @@ def with_classes(parts: Sequence[Examples], classes: Sequence[str] | None = None
     labels = {entry.label for part in parts for entry in part.entries if entry.label is not None}
     class_names = classes or next((part.classes for part in parts if part.classes), None) or sorted_names(labels)
     if unknown := sorted(labels.difference(class_names)):
+        if_garbled = "" if "".join(unknown).isascii() else "; if their letters look wrong here, save the file as UTF-8"
         raise PreparationError(
-            f"these labels are not classes: {listed(unknown)}; the classes are {listed(class_names)}"
+            f"these labels are not classes: {listed(unknown)}; the classes are {listed(class_names)}",
+            hint=f"correct or remove them{if_garbled}",
         )
     if any(part.form.name == "tokens" and not part.vocabulary and part.classes != tuple(class_names) for part in parts):
         raise PreparationError("the model uses another tokenizer", hint="pass the model's tokenizer: --tokenizer FILE")

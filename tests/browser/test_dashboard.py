@@ -443,7 +443,7 @@ async def test_the_rounds_of_a_long_run_have_pages(chromium: Browser, viewer: Pa
     await expect(page.get_by_role("button", name="Previous page")).to_be_disabled()
     await page.get_by_role("button", name="Next page").press("Enter")
     await expect(links.first).to_have_text("Round 15")
-    await page.get_by_label("Page", exact=True).select_option(label="5 to 1")
+    await page.get_by_label("Page", exact=True).select_option(label="rounds 1 to 5")
     await expect(links).to_have_text([f"Round {number}" for number in range(5, 0, -1)])
     await expect(page.get_by_role("button", name="Next page")).to_be_disabled()
     # In the middle of the run, the chosen page does not exist yet.

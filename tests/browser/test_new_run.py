@@ -81,6 +81,7 @@ async def test_the_form_for_visitors_ends_with_code_that_works_on_the_owners_pag
         await page.get_by_role("button", name="Copy the code").click()
         await expect(page.get_by_role("button", name="Copied")).to_be_visible()
         assert await problems_of(page) == []
+        await expect(page.locator("#before-public")).to_contain_text("--trusted")
         code = await page.evaluate("navigator.clipboard.readText()")
         await page.get_by_role("button", name="Try it as a visitor").click()
         await expect(page.get_by_label("Your text")).to_be_visible()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, expect
+from playwright.async_api import Browser, Page, expect
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.bus.schemas.tokens import new_token
@@ -28,6 +28,11 @@ async def shop(tmp_path: Path, client_page: Path, colours: Path) -> AsyncIterato
         await system.bus.tokens.put(record)
         async with system.gateway(heartbeat_s=60) as url:
             yield Shop(Site(system, url, "birds", token), colours)
+
+
+async def use_model(page: Page, number: int) -> None:
+    row = page.locator("#rounds tr", has=page.get_by_role("link", name=f"Round {number}", exact=True))
+    await row.get_by_role("button", name="Use this model").click()
 
 
 async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: Browser, shop: Shop) -> None:
@@ -53,11 +58,28 @@ async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: 
     await liar.get_by_role("button", name="Take out").click()
     await expect(liar).to_contain_text("taken out")
     await expect(pages).to_contain_text("It rests on 6 answers.")
+    await expect(pages.get_by_role("button", name="Go back")).to_have_text("Go back to round 1")
+    question = page.get_by_role("dialog")
+    await use_model(page, 2)
+    await expect(question).to_contain_text("clearly worse on the held-out examples. It brings back answers")
+    assert await problems_of(page) == []
+    await question.get_by_role("button", name="Cancel").click()
+
     await first_round.get_by_role("button", name="Take out").click()
     await expect(pages).to_contain_text("It rests on 2 answers.")
-    await pages.get_by_role("button", name="Go back").click()
+    await expect(page.locator(".banner[data-kind=done]")).to_have_count(1)
+    # All earlier models have the answers of round 1.
+    await expect(pages.get_by_role("button", name="Go back")).to_have_count(0)
+    await use_model(page, 4)
+    await question.get_by_role("button", name="Use it anyway").click()
     await expect(pages).to_contain_text("It rests on 6 answers.")
-    await first_round.get_by_role("button", name="Use this model").click()
+    await pages.get_by_role("button", name="Go back to round 1").click()
     await expect(first_round).to_contain_text("on pages")
     await shop.site.model_when(lambda model: model.round == 1)
+
+    await shop.answer("dan")
+    in_open_round = await shop.site.event(UpdateSubmitted, count=6)
+    newcomer = page.locator("#visitor-list tr", has_text=in_open_round.client)
+    await newcomer.get_by_role("button", name="Take out").click()
+    await expect(newcomer).to_contain_text("taken out")
     await page.close()

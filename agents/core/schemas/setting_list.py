@@ -51,7 +51,8 @@ class SourcesSpec(Frozen):
     )
     model: str | None = setting(
         None,
-        "For a table: additive, for predictions, or linear, for odds or hazard ratios. Both come from sums, "
+        "A pretrained model for photos or texts, or additive or linear for a table. "
+        "Take additive for predictions, and linear for odds or hazard ratios. Both come from sums, "
         "at sites or in a simulation. For photos: a pretrained classifier on the Hugging Face hub, such as "
         "google/vit-base-patch16-224, or a folder written by save_pretrained. For texts with labels: an encoder, such "
         "as sentence-transformers/all-MiniLM-L6-v2. It is built once, and kept. A head with "
@@ -93,11 +94,16 @@ class SourcesSpec(Frozen):
         metavar="NAMES",
         group="Visitors",
         why_no_form=NO_FORM,
+        is_main=True,
     )
-    trusted: Path | None = _file(
+    trusted: Path | None = setting(
+        None,
         "With visitors and class sums: a few labelled texts or photos of each class. The model starts from them, and "
         "leaves out answers that they contradict.",
-        "Visitors",
+        metavar="FILE",
+        group="Visitors",
+        why_no_form=_NO_PATHS,
+        is_main=True,
     )
 
 

@@ -47,6 +47,7 @@ class Privacy(Frozen):
     delta: float
     noise: float = Field(description="noise multiplier of each helper")
     clip_norm: float = Field(description="L2 norm to which clients scale updates down, in the newest planned round")
+    is_clipped: bool = Field(default=True, exclude=True, description="false for sums, which no client scales down")
     min_users: int = Field(description="fewest users in a sum")
     helpers: dict[str, str | None] = Field(description="the public key of each helper; null until it has joined")
     is_simulated: bool
@@ -58,7 +59,9 @@ class Privacy(Frozen):
         parts = ["no noise"]
         if self.epsilon is not None:
             parts = [f"ε {self.epsilon:g} of {self.planned_epsilon:g}", f"δ {self.delta:g}", f"noise {self.noise:g}"]
-        return ", ".join([*parts, f"clip norm {self.clip_norm:.3g}", f"sums of at least {self.min_users} users"])
+        if self.is_clipped:
+            parts.append(f"clip norm {self.clip_norm:.3g}")
+        return ", ".join([*parts, f"sums of at least {self.min_users} users"])
 
 
 def privacy_of(view: RunView) -> Privacy | None:
@@ -75,6 +78,7 @@ def privacy_of(view: RunView) -> Privacy | None:
         delta=terms.delta,
         noise=terms.noise,
         clip_norm=norms[-1] if norms else started.config.clip_norm,
+        is_clipped=not view.has.sums,
         min_users=terms.min_users,
         helpers={name: view.helper_keys.get(name) for name in terms.helpers},
         is_simulated=started.simulated is not None,

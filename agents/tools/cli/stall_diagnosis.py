@@ -320,6 +320,9 @@ class StallDiagnosis:
             if self._has_started():
                 return
             await asyncio.sleep(POLL_S)
+        # The command has already said how to start the first round.
+        if _waits_for_its_first_round(self.view) and not self.heartbeats.storage_problems():
+            return
         if self._bus.statistics().losses == 0:
             for line in await self.missing():
                 print_notice(line)

@@ -13,11 +13,11 @@ from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_fit, check_labelled
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices, sources_in
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.starting.given_classes import given_classes
+from fedbus.agents.tools.starting.labelled_files import read_labelled
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
@@ -26,7 +26,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.schema import schema_file
-from fedbus.data.wording import some_of
+from fedbus.data.wording import count_of, some_of
 
 DEFAULTS = {"rounds": NO_LAST_ROUND, "training": {"learning_rate_decay": 1.0}}
 """A late visitor teaches as much as an early one."""
@@ -67,6 +67,10 @@ def prepare_for_visitors(request: RunRequest, folder: Path, listener: Preparatio
     settings = tables_merged(settings, {"visitors": {"has_held_out": bool(held_out)}})
     # Find wrong settings before the slow work. Training and strategy depend on the model.
     resolve_choices({**settings, "training": {}, "strategy_settings": {}}, request.folder, request.origin)
+    if has_class_sums and not request.source("trusted"):
+        listener.note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
+    if "classes" in request.settings.get("sources", {}) and "strategy" not in request.settings:
+        listener.note(f"{OPTION} would learn new classes from far fewer answers")
     artifacts = _artifacts(request, listener)
     manifest = load_manifest(artifacts)
     for path, value, benefit in recommended_settings(settings, DEFAULT_USERS_DATA, artifacts):
@@ -82,10 +86,6 @@ def prepare_for_visitors(request: RunRequest, folder: Path, listener: Preparatio
     if trusted := request.source("trusted"):
         sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", listener))
         _check_trusted(sources, trusted, listener)
-    elif has_class_sums:
-        listener.note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
-    if "classes" in request.settings.get("sources", {}) and "strategy" not in request.settings:
-        listener.note(f"{OPTION} would learn new classes from far fewer answers")
     return replace(run, sources=sources)
 
 
@@ -100,6 +100,7 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
         )
     if missing := [name for index, name in enumerate(trusted.classes) if index not in trusted.labels]:
         raise DataMismatchError(f"{path} has no example of {some_of(missing)}", hint="give about five of each class")
+    listener.note(f"{path}: read {count_of(len(trusted), 'trusted example')}")
     known = {example.tobytes() for example in trusted.examples}
     if held_out is not None and any(example.tobytes() in known for example in held_out.examples):
         listener.warn(f"warning: some held-out examples are also in {path}, so the scores will be too high")
@@ -108,19 +109,16 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
 def _labelled(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:
     """Return labelled examples, encoded as visitors encode theirs."""
     table, scaling = sources.fields.get("table"), sources.fields.get("scaling")
+    manifest = load_manifest(sources.artifacts, verify=False)
     if is_raw(path):
         preparation = Preparation(path, folder, model=sources.artifacts)
         if table:
             (like := folder.parent / SCHEMA_NAME).write_bytes(schema_file(table, scaling).to_json())
             preparation = replace(preparation, model=None, like=like)
-        with listener.reading(preparation) as progress:
-            data = prepare_data(preparation, progress=progress)
-        for line in data.notes:
-            listener.note(line)
-        dataset = data.datasets[-1]
+        dataset = read_labelled(path, preparation, manifest.model, listener)
     else:
         dataset = load_dataset(path)
-    check_fit(load_manifest(sources.artifacts, verify=False), dataset, path)
+    check_fit(manifest, dataset, path)
     check_labelled(dataset, path, range(len(dataset)), "the run needs")
     if dataset.manifest.scaling != scaling:
         raise DataMismatchError(

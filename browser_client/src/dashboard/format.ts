@@ -94,7 +94,7 @@ export const roundName = (round: number): string => (round === 0 ? 'the base mod
 
 export const modelName = (round: number): string => (round === 0 ? roundName(0) : `the model of round ${round}`);
 
-export const roundRange = ({ first, last }: Pool): string =>
+export const roundRange = ({ first, last }: Pick<Pool, 'first' | 'last'>): string =>
   first === last ? `round ${last}` : `rounds ${first} to ${last}`;
 
 /** Say what a score of visitors rests on: "60 new examples in rounds 3 to 4". */

@@ -16,6 +16,8 @@ export class ModelChoice {
   /** The round from whose model training continues. */
   newest = 0;
   readonly models = new Map<number, RoundModel>();
+  /** The rounds whose models pages have had. */
+  readonly shared = new Set([0]);
   readonly held_back = new Map<number, 'unevaluated' | 'failed' | 'worse'>();
   readonly went_back = new Map<number, number>();
   readonly taken_out = new Map<number, Removal>();
@@ -32,6 +34,11 @@ export class ModelChoice {
     this.models.set(0, { parent: 0, head });
     this.#madeIn.set(base_model.sha256, 0);
     this.#waitsForScores = config.visitors?.has_held_out ?? false;
+  }
+
+  /** The round that is planned and has not ended. */
+  get open(): number | null {
+    return this.#planned > this.#ended ? this.#planned : null;
   }
 
   /** Apply the run's next event. */
@@ -125,6 +132,7 @@ export class ModelChoice {
 
   #share(round: number): void {
     this.round = round;
+    this.shared.add(round);
     this.#decided = Math.max(this.#decided, round);
     this.held_back.delete(round);
   }

@@ -17,11 +17,16 @@ export interface Commands {
   send(path: string, body: unknown): Promise<boolean>;
 }
 
+/** Removes the answer to the page's last command, which another card may show. */
+let dismissLastAnswer = (): void => undefined;
+
 export function useCommands({ feed, playback }: OpenRun): Commands {
   const model = useModel();
   const [answer, setAnswer] = useState<Commands['answer']>(null);
   const [isBusy, setBusy] = useState(false);
   const send: Commands['send'] = async (path, body) => {
+    dismissLastAnswer();
+    dismissLastAnswer = () => setAnswer(null);
     setBusy(true);
     try {
       const result = await model.callGateway((api) => api.post(`runs/${playback.run}/${path}`, body, commandResult));

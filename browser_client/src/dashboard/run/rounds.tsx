@@ -8,7 +8,7 @@ import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_
 import { measuresOwn, ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
 import { roundSeconds } from '../../runs/timing';
 import { useRunName } from '../context';
-import { capital, counted, NONE, quantity, roundName, toDecimals } from '../format';
+import { capital, counted, NONE, quantity, roundName, roundRange, toDecimals } from '../format';
 import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { Card, Chip, Link } from '../parts/elements';
@@ -28,7 +28,9 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const rounds = [...view.rounds.values()]
     .filter(({ round }) => round <= roundsNeeded(view))
     .sort((a, b) => b.round - a.round);
-  const [shown, pager] = usePage(rounds, ROUNDS_PER_PAGE, (first, last) => `${first.round} to ${last.round}`);
+  const [shown, pager] = usePage(rounds, ROUNDS_PER_PAGE, (newest, oldest) =>
+    roundRange({ first: oldest.round, last: newest.round }),
+  );
   if (rounds.length === 0) return null;
   const best = view.has.fit || view.has.visitors ? null : bestRound(view);
   const isChosen = best !== null && isOutdone(view, best);

@@ -1,9 +1,11 @@
 /** What has become of a round of visitors, and the buttons that use its model or take its answers out. */
 import type { JSX } from 'preact';
+import { useEffect, useRef, useState } from 'preact/hooks';
 import type { RoundView } from '../../runs/round_view';
 import type { RunView } from '../../runs/run_view';
+import { modelsWithRemovedAnswers } from '../../runs/way_back';
 import type { Removal } from '../../schemas/generated/events';
-import { roundName, shortList } from '../format';
+import { modelName, roundName, shortList } from '../format';
 import { Chip, ExternalText } from '../parts/elements';
 import type { Commands } from './command';
 
@@ -44,7 +46,7 @@ export function RoundUndo(props: { view: RunView; round: RoundView; commands: Co
   return (
     <>
       {model !== null && !isInUse && (
-        <UseModel round={round} commands={commands}>
+        <UseModel view={view} round={round} commands={commands}>
           Use this model
         </UseModel>
       )}
@@ -53,18 +55,68 @@ export function RoundUndo(props: { view: RunView; round: RoundView; commands: Co
   );
 }
 
-export function UseModel(props: { round: number; commands: Commands; children: string }): JSX.Element {
-  const { round, commands, children } = props;
+export function UseModel(props: { view: RunView; round: number; commands: Commands; children: string }): JSX.Element {
+  const { view, round, commands, children } = props;
+  const [doubts, setDoubts] = useState<readonly string[]>([]);
+  const use = (): void => void commands.send('back', { round });
+  const useOrAsk = (): void => {
+    const found = doubtsAbout(view, round);
+    if (found.length === 0) use();
+    else setDoubts(found);
+  };
   return (
-    <button
-      type="button"
-      class="mini"
-      title={`Pages get ${roundName(round)}, and learning goes on from it. This drops the open round.`}
-      disabled={commands.isBusy}
-      onClick={() => void commands.send('back', { round })}
-    >
-      {children}
-    </button>
+    <>
+      <button
+        type="button"
+        class="mini"
+        title={`Pages get ${roundName(round)}, and learning goes on from it. This drops the open round.`}
+        disabled={commands.isBusy}
+        onClick={useOrAsk}
+      >
+        {children}
+      </button>
+      {doubts.length > 0 && <UseAnyway round={round} doubts={doubts} onUse={use} onClose={() => setDoubts([])} />}
+    </>
+  );
+}
+
+const WHY_HELD_BACK = {
+  worse: 'It was held back, because it is clearly worse on the held-out examples.',
+  failed: 'It was held back, because its evaluation failed.',
+  unevaluated: 'It has not been measured on the held-out examples yet.',
+};
+
+function doubtsAbout(view: RunView, round: number): string[] {
+  const heldBack = view.visitors!.choice.held_back.get(round);
+  const doubts = heldBack ? [WHY_HELD_BACK[heldBack]] : [];
+  if (modelsWithRemovedAnswers(view).has(round)) doubts.push('It brings back answers that were taken out.');
+  return doubts;
+}
+
+interface UseAnywayProps {
+  readonly round: number;
+  readonly doubts: readonly string[];
+  readonly onUse: () => void;
+  readonly onClose: () => void;
+}
+
+function UseAnyway({ round, doubts, onUse, onClose }: UseAnywayProps): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null);
+  useEffect(() => dialog.current!.showModal(), []);
+  const question = `Give pages ${modelName(round)}?`;
+  return (
+    <dialog ref={dialog} aria-label={question} onClose={onClose}>
+      <form method="dialog">
+        <h2>{question}</h2>
+        <p>{doubts.join(' ')}</p>
+        <div class="tools">
+          <button class="quiet">Cancel</button>
+          <button class="danger" onClick={onUse}>
+            Use it anyway
+          </button>
+        </div>
+      </form>
+    </dialog>
   );
 }
 

@@ -1,8 +1,8 @@
 /** What each visitor has reported, and with class sums the button that takes its answers out. */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
-import { isCounted } from '../../runs/round_view';
 import type { RunView } from '../../runs/run_view';
+import { visitorsIn } from '../../runs/way_back';
 import { counted } from '../format';
 import type { OpenRun } from '../model';
 import { Card, Chip, ExternalText } from '../parts/elements';
@@ -17,7 +17,9 @@ export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
   const { view, version } = run.playback;
   const commands = useCommands(run);
   const rows = useMemo(() => rowsOf(view), [version]);
-  const [shown, pager] = usePage(rows, VISITORS_PER_PAGE, (first, last) => `${first.rank} to ${last.rank}`);
+  const [shown, pager] = usePage(rows, VISITORS_PER_PAGE, (first, last) =>
+    first === last ? `${first.rank}` : `${first.rank} to ${last.rank}`,
+  );
   if (rows.length === 0 || !view.has.user_figures) return null;
   const { classes, held_out } = view.has;
   const mayTakeOut = commands.isAllowed && rows.some(({ isRemovable }) => isRemovable);
@@ -55,14 +57,15 @@ export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
   );
 }
 
-function rowsOf({ visitors, rounds }: RunView) {
-  const inside = new Set<string>();
+function rowsOf(view: RunView) {
+  const { choice, removable, totals } = view.visitors!;
+  const inOpenRound = view.has.sums && choice.open !== null ? visitorsIn(view, choice.open) : [];
+  const inside = new Set(inOpenRound);
   const outside = new Set<string>();
-  for (const [round, gone] of visitors!.removable) {
-    const updates = [...(rounds.get(round)?.tasks.values() ?? [])].filter(isCounted);
-    for (const { client } of updates) (gone.has(client) ? outside : inside).add(client);
+  for (const [round, gone] of removable) {
+    for (const visitor of visitorsIn(view, round)) (gone.has(visitor) ? outside : inside).add(visitor);
   }
-  const rows = [...visitors!.totals].map(([visitor, [examples, corrections]]) => {
+  const rows = [...totals].map(([visitor, [examples, corrections]]) => {
     const isRemovable = inside.has(visitor);
     return { visitor, examples, corrections, isRemovable, isOut: outside.has(visitor) && !isRemovable };
   });

@@ -1,6 +1,7 @@
 /** Which model the pages of a run with visitors get, what it rests on, and the code that embeds it. */
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
+import { safeRound } from '../../runs/way_back';
 import type { HeadCounts } from '../../schemas/generated/events';
 import { EmbedCode } from '../embed/embed_code';
 import { modelName, quantity, roundName } from '../format';
@@ -11,7 +12,7 @@ import { heldBackText } from './situation';
 import { Answer, UseModel } from './undo';
 
 export function YourPages({ run }: { run: OpenRun }): JSX.Element {
-  const { view, isLive } = run.playback;
+  const { view, version, isLive } = run.playback;
   const { choice, totals } = view.visitors!;
   const commands = useCommands(run);
   // Leave the code open when the first visitor comes, because its token is shown only once.
@@ -20,12 +21,12 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   const isOpen = run.feed !== null && isLive && view.finished_at === null;
   // Learning continues from a model that is held back, so the way back leads to the one that pages have.
   const isHeldBack = heldBackText(view) !== '';
-  const previous = isHeldBack ? choice.round : parent;
+  const previous = useMemo(() => safeRound(view, isHeldBack ? choice.round : parent), [view, version]);
   const targets = new Set(isHeldBack || choice.round > 0 ? [previous, 0] : []);
   const buttons = commands.isAllowed && (
     <div class="tools">
       {[...targets].map((round) => (
-        <UseModel key={round} round={round} commands={commands}>
+        <UseModel key={round} view={view} round={round} commands={commands}>
           {round === 0 ? 'Start over' : `Go back to ${roundName(round)}`}
         </UseModel>
       ))}

@@ -7,7 +7,7 @@ import { messageOf } from '../../training/engine';
 import { isLost } from '../context';
 import { EmbedCode } from '../embed/embed_code';
 import { asSentence, capital } from '../format';
-import { Banner, Heading, Link } from '../parts/elements';
+import { Banner, Card, Heading, Link } from '../parts/elements';
 import { newRun } from '../route';
 import { stateAt, Step } from './steps';
 import { forgetForm, useRequestedRun } from './visitor_form';
@@ -61,9 +61,34 @@ export function VisitorProgress({ api, run }: { api: GatewayApi; run: string }):
           {phase === 'started' && <EmbedCode run={run} isRequested={isRequested} />}
         </Step>
       </ol>
+      {phase === 'started' && <BeforeGoingPublic />}
     </div>
   );
 }
+
+const BeforeGoingPublic = (): JSX.Element => (
+  <Card title="Before your page is public" id="before-public">
+    <p>
+      <b>Anybody can teach the model wrong answers.</b> On the run’s page, you can take a visitor’s answers out. To
+      guard a public page, start its run with <code>fedbus run start</code> and these options:
+    </p>
+    <ul>
+      <li>
+        <code>--trusted FILE</code> has about five examples of each class. Answers that they contradict are left out.
+      </li>
+      <li>
+        <code>--held-out FILE</code> has other examples. A model that is clearly worse on them is held back.
+      </li>
+    </ul>
+    <p class="lead">
+      Visitors see English buttons and messages. To translate them, see “In your language” in the README of{' '}
+      <a href="fedbus-client.tgz" download>
+        the package fedbus-client
+      </a>
+      .
+    </p>
+  </Card>
+);
 
 const Working = ({ text }: { text: string }): JSX.Element => (
   <p role="status">

@@ -1,0 +1,56 @@
+"""Find the texts and the labels in a table for a model that is known to classify texts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedbus.data.errors import TableError
+from fedbus.data.preparing.table_use import TEXT_COLUMN
+from fedbus.data.tables.content import has_sentences
+from fedbus.data.tables.label import usual_label
+from fedbus.data.tables.table import Table
+
+TWO_COLUMNS = "keep two columns, and call them text and label in the first row"
+_PHRASE_WORDS = 3
+"""Fewest words of a short text. Most dates, codes and names have fewer."""
+
+
+def text_and_label(table: Table, classes: Sequence[str]) -> tuple[str, str]:
+    """Return the columns with the texts and the labels. Raise TableError unless their names or cells show them."""
+    label = usual_label(table.columns) or table.label or _column_of_classes(table, classes)
+    text = _column_of_texts(table, [name for name in table.columns if name != label])
+    if label is None and text is not None and len(table.columns) == 2:
+        (label,) = table.columns.keys() - {text}
+    if text is None or label is None:
+        lacking = "labels" if label is None else "texts"
+        raise TableError(
+            f"{table.source} does not show which column has the {lacking}; it has {table.names}", hint=TWO_COLUMNS
+        )
+    return text, label
+
+
+def _column_of_classes(table: Table, classes: Sequence[str]) -> str | None:
+    known = {name.casefold() for name in classes}
+    return _only([name for name in table.columns if known & _distinct(table, name)])
+
+
+def _column_of_texts(table: Table, names: Sequence[str]) -> str | None:
+    named = [name for name in names if name.casefold() == TEXT_COLUMN]
+    if found := named or [name for name in names if has_sentences(table.cells(name))]:
+        return found[0]
+    worded = [name for name in names if _has_own_words(table, name, 1)]
+    return _only(worded) or _only([name for name in worded if _has_own_words(table, name, _PHRASE_WORDS)])
+
+
+def _has_own_words(table: Table, name: str, fewest: int) -> bool:
+    """Return whether most rows of a column differ, and have letters and at least so many words."""
+    phrases = [cell for cell in _distinct(table, name) if len(cell.split()) >= fewest and any(map(str.isalpha, cell))]
+    return len(phrases) > len(table) / 2
+
+
+def _distinct(table: Table, name: str) -> set[str]:
+    return {cell.strip().casefold() for cell in table.columns[name] if isinstance(cell, str)}
+
+
+def _only(names: Sequence[str]) -> str | None:
+    return names[0] if len(names) == 1 else None
