@@ -2,7 +2,7 @@
 
 The score of a class is the projection of an example onto the direction of that class, after both are centred and
 whitened by the scatter within the classes. The results have the same bits on every processor, so that a replay gives
-the recorded model. ``python -m benchmarks.heads`` measures the constants' effect on accuracy and calibration.
+the recorded model. ``python -m benchmarks.heads`` measures their accuracy and calibration.
 """
 
 from __future__ import annotations

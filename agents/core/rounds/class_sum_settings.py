@@ -33,7 +33,7 @@ class NoLinearHeadError(FedbusError):
 def with_one_pass(config: RunConfig) -> RunConfig:
     """Return the config in which each example is read once, and nothing is trained.
 
-    Other settings of the training are no error, because an experiment gives the same ones to all its strategies.
+    It ignores the other settings of the training, because an experiment gives the same ones to all its strategies.
     """
     training = TrainingSpec(
         select="all", augmentations=0, batch_size=DEFAULT_BATCH_SIZE, augmentation=config.training.augmentation

@@ -10,7 +10,7 @@ from fedbus.agents.core.strategies.strategy import Step, Strategy, StrategyFaile
 class FromClassSums(Strategy[RunningMean]):
     """A linear head that is solved from each class's sum of features, as if all examples were pooled.
 
-    Its updates are no changes of weights, so ``HeadSum`` does the work of the accumulator and of the step.
+    Its updates are not changes of weights, so ``HeadSum`` does the work of the accumulator and of the step.
     """
 
     NAME = CLASS_SUMS
