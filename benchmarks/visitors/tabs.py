@@ -53,7 +53,7 @@ async def show_example(page: Page, example: bytes | str) -> None:
 async def visit(
     browser: Browser, url: str, answers: Sequence[tuple[bytes | str, str]], turns: asyncio.Semaphore, shots: list[bytes]
 ) -> None:
-    """Answer for each example, and leave once all have arrived. Photograph the first visit with a correction."""
+    """Answer for each example, and leave once all have arrived. Photograph the first visit."""
     async with turns, await browser.new_context(viewport={"width": WIDTH, "height": HEIGHT}, is_mobile=True) as context:
         context.set_default_timeout(WAIT_MS)
         page, is_shown = await context.new_page(), False
@@ -61,7 +61,7 @@ async def visit(
         for number, (example, label) in enumerate(answers):
             await show_example(page, example)
             is_right = await page.locator("[part~=answer]").inner_text() == label
-            if not (number or is_right or shots):
+            if number == 0 and not shots:
                 is_shown, shots[:] = True, [b""]
                 shots[0] = await page.screenshot()
             await page.locator("[part~=right]" if is_right else "[part~=wrong]").click()
