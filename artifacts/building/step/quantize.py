@@ -31,7 +31,7 @@ x86 CPUs without VNNI add the products of two weights and two activations in 16 
 """
 _CACHED_VALUES = 1 << 17
 """Number of weights to quantize at once."""
-_LARGE_TABLE = 1 << 24
+_LARGE_TABLE = 1 << 26
 """Number of values above which a table of embeddings is stored as int8. Those for many languages have 100 million."""
 _SMALLEST_SCALE = np.float32(1e-30)
 """It avoids a division by zero for rows and columns of zeros."""
