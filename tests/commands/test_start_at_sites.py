@@ -12,6 +12,7 @@ import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated, UserJoined
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.connection import read_connection
+from fedbus.agents.tools.sites.seed_secret import SECRET_FILE
 from fedbus.data.dataset import load_dataset
 from tests.commands.federation import Federation, only
 
@@ -85,6 +86,9 @@ async def test_the_training_function_of_the_guide_gives_the_same_bits_live(shell
         Image.fromarray(sample.examples[index].squeeze()).save(folder / f"{index}.png")
     await shell.run("artifacts", "build", "--model", "net.py:model", "--train", "full", "-o", "built")
     for name, photos in folders.items():
+        # With an empty secret, a site has the seeds of a rehearsal.
+        (shell.folder / name).mkdir(exist_ok=True)
+        (shell.folder / name / SECRET_FILE).touch()
         await federation.join(name, "--code", "study.py", "--data", photos)
     await shell.run("site", "schema", "-o", "schema.json")
     schema = shell.folder / "schema.json"
