@@ -36,7 +36,8 @@ def _column_of_classes(table: Table, classes: Sequence[str]) -> str | None:
 
 def _column_of_texts(table: Table, names: Sequence[str]) -> str | None:
     named = [name for name in names if name.casefold() == TEXT_COLUMN]
-    if found := named or [name for name in names if has_sentences(table.cells(name))]:
+    found = named or [name for name in names if has_sentences(table.cells(name))]
+    if found:
         return found[0]
     worded = [name for name in names if _has_own_words(table, name, 1)]
     return _only(worded) or _only([name for name in worded if _has_own_words(table, name, _PHRASE_WORDS)])

@@ -27,7 +27,7 @@ _EXAMPLES_OF_A_NAME = 3
 _USUAL_VARIANCE, _USUAL_VARIANCE_WEIGHT = 0.01, 5
 """The variance of scores before any can be measured, and the number of examples that this assumption is worth."""
 _FEWEST_FOR_MARGIN = 20
-"""Degrees of freedom from which the distance between the classes can be told from noise."""
+"""Fewest degrees of freedom for a usable estimate of the margin between the classes."""
 _SMALLEST_SCALE = 0.05
 """Share of the usual scale that remains if the classes do not differ at all. It keeps the order of the scores."""
 _PRIOR_WEIGHT, _PRIOR_COUNT = 0.5, 5
@@ -89,7 +89,7 @@ def _centre(counts: Floats, means: Floats, names: Floats | None) -> Floats:
     """Return the middle of the classes. The mean of all examples would lie within a frequent class, and split it."""
     reliabilities = counts / (counts + 1)
     if names is not None:
-        # The names stand in for one example at first, and fade with the examples of an average class.
+        # The mean of the names weighs as one example at first, and less as the classes get examples.
         of_names = 0.5 / (1 + counts.mean())
         means = np.vstack([means, _mean_row(names)])
         reliabilities = np.append(reliabilities, of_names)

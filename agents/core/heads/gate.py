@@ -15,7 +15,7 @@ LARGEST_GAP = 4.0
 A smaller gap also leaves out honest corrections, from which the head learns most. A limit of the label's rank would
 stop nothing among three classes, and too much among a hundred."""
 LARGEST_WEIGHT = 4
-"""Most answers that one update weighs. Everybody has the trusted head, and can craft a vector that just passes it."""
+"""Largest weight of an update, in answers. The gate is public, so an attacker can craft a vector that passes it."""
 _WEIGHT_STEP = 1 / 64
 """Weights are multiples of this, so that their sums stay exact."""
 

@@ -18,7 +18,6 @@ from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
 from fedbus.agents.core.rounds.server_update import AggregatedModel
 from fedbus.agents.core.rounds.state import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
-from fedbus.agents.core.schemas.class_sums import FirstHead
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.schemas.values import Ref
@@ -26,12 +25,6 @@ from fedbus.bus.schemas.values import Ref
 
 class HeadSum(IntegerSum):
     """The total of a round's class sums, which joins the run's memory as a whole."""
-
-    @property
-    def _first_head(self) -> FirstHead:
-        if self._started.head is None:
-            raise ObjectMissingError("the start of the run does not describe its head")
-        return self._started.head
 
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
         """Return the next head and memory. Raise UnusableSumError if no examples can have the round's total."""
@@ -45,7 +38,7 @@ class HeadSum(IntegerSum):
                 memory = self._remember(memory, helper_sums)
             model = memory.model(self._parameters)
         except (ImpossibleSumsError, SingularError) as error:
-            raise UnusableSumError("the round's sums cannot come from examples, so somebody sent wrong ones") from error
+            raise UnusableSumError("a client has sent class sums that no examples can have") from error
         return AggregatedModel(model, np.frombuffer(memory.to_bytes(), "<f4"), head=memory.counts)
 
     def _remember(self, memory: HeadMemory, helper_sums: Sequence[Buffer]) -> HeadMemory:
@@ -61,7 +54,7 @@ class HeadSum(IntegerSum):
 
 
 class PlainHeadSum(HeadSum):
-    """Without masks, each update is checked, and stays a part of its own."""
+    """Checks each unmasked update, and stores it separately so that the operator can take it out."""
 
     @cached_property
     def _by_user(self) -> dict[str, Parts]:
@@ -70,7 +63,9 @@ class PlainHeadSum(HeadSum):
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
         """Add an update. Raise UpdateSizeError or ImpossibleSumsError if its examples cannot have it."""
         self._check_size(data)
-        update, head = pending.update, self._first_head
+        update, head = pending.update, self._started.head
+        if head is None:
+            raise ObjectMissingError("the start of the run does not describe its head")
         sums = ClassSums.read(np.frombuffer(data, "<i8") / UNIT, HeadShape(head.classes, head.features))
         sums.check(update.metrics.examples)
         super().add(pending, data)

@@ -62,7 +62,8 @@ def _with_text_columns(path: Path, preparation: Preparation, classes: Sequence[s
     if not isinstance(table, Table):
         return preparation
     text, label = text_and_label(table, classes)
-    if others := [name for name in table.columns if name not in (text, label)]:
+    others = [name for name in table.columns if name not in (text, label)]
+    if others:
         note(f"the texts are in the column {text}; left out: {some_of(others)}")
     return replace(preparation, text=text, label=label)
 

@@ -98,7 +98,8 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
             f"{path} has {len(trusted):,} examples, and a run trusts at most {MAX_TRUSTED:,}",
             hint="five of each class are enough; pass the others as `sources.held_out`",
         )
-    if missing := [name for index, name in enumerate(trusted.classes) if index not in trusted.labels]:
+    missing = [name for index, name in enumerate(trusted.classes) if index not in trusted.labels]
+    if missing:
         raise DataMismatchError(f"{path} has no example of {some_of(missing)}", hint="give about five of each class")
     listener.note(f"{path}: read {count_of(len(trusted), 'trusted example')}")
     known = {example.tobytes() for example in trusted.examples}
