@@ -123,7 +123,7 @@ class Evaluator:
     async def _answers(self, started: RunStarted, number: int) -> list[UserEvaluated]:
         """Return the answers of all real users for a round, or none if one is missing."""
         answers = []
-        for user in started.config.real_users:
+        for user in started.config.sites:
             stored = await self._bus.find(filter_of(UserEvaluated, run=started.run, round=str(number), user=user))
             if stored is None or not isinstance(stored.event.data, UserEvaluated):
                 return []

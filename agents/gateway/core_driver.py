@@ -159,8 +159,8 @@ class CoreDriver:
                     max_ack_pending=max(MIN_PENDING_TASKS, self.settings.max_clients * MAX_SLOTS),
                 )
             )
-            # At an edge site, the tokens of the main fedbus must not give access to the site's examples.
-            await opening.enter_async_context(self.access.following(None if self.location.site else self.bus))
+            # At an edge site, the tokens of the main fedbus must not give access to the edge's examples.
+            await opening.enter_async_context(self.access.following(None if self.location.edge else self.bus))
             self._group = await opening.enter_async_context(asyncio.TaskGroup())
             self._pipeline = CommitPipeline(self.bus, self.spool, self._group.create_task, self._report_result)
             opening.callback(self._stop)
@@ -380,7 +380,7 @@ class CoreDriver:
         state.resumed.set()
 
     async def _fetch(self, count: int, wait_s: float) -> None:
-        """Fetch tasks for the core. Acknowledge those of users at other sites, whose own gateways assign them."""
+        """Fetch tasks for the core. Acknowledge those of users at other edges, whose own gateways assign them."""
         here: list[EventDelivery] = []
         elsewhere: list[EventDelivery] = []
         needed = defaultdict[str, list[Ref]](list)

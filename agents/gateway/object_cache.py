@@ -49,7 +49,7 @@ class ObjectCache:
 
         Errors are ignored here, and raised by a later ``get``.
         """
-        small = {ref.sha256: ref for ref in refs if ref.size <= SHORT_BYTES and not ref.site}
+        small = {ref.sha256: ref for ref in refs if ref.size <= SHORT_BYTES and not ref.edge}
         missing = [ref for sha256, ref in small.items() if sha256 not in self._cached]
         if not missing:
             return

@@ -197,11 +197,11 @@ class ObjectPaths:
         status = 206 if part else 200
         if request.method == "HEAD":
             return Response(status_code=status, headers=headers, media_type=ref.media_type)
-        if ref.size <= MAX_OBJECT_BYTES and not ref.site:
+        if ref.size <= MAX_OBJECT_BYTES and not ref.edge:
             data = (await self._cache.get(ref))[start:end]
             self.served_bytes += len(data)
             return Response(data, status, headers, ref.media_type)
-        chunks = (self._location if ref.site else self._bus.objects).stream(ref, start=start, end=end)
+        chunks = (self._location if ref.edge else self._bus.objects).stream(ref, start=start, end=end)
         # Read the first chunk before the status is sent, so that a missing object is a 404 and not a broken response.
         first = await anext(chunks, b"")
         return StreamingResponse(self._stream(first, chunks), status, headers, ref.media_type)

@@ -220,7 +220,7 @@ class Labeller:
                 yield provider
 
     async def _truth(self, dataset: RunDataset) -> bytes:
-        if self._location.site:
+        if self._location.edge:
             # The true labels of an edge site's users are in a file that stays there.
             with contextlib.suppress(FileNotFoundError):
                 return await asyncio.to_thread((self._location.folder / TRUTH_FILE).read_bytes)

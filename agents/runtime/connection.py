@@ -22,7 +22,7 @@ from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, DEFAULT_URL, BusSettings
 from fedbus.bus.process.files import write_private
-from fedbus.bus.schemas.payload import GATEWAY, OPERATOR, SITE
+from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR
 from fedbus.bus.schemas.tokens import operators_token, own_helpers_token
 
 DEFAULT_STORE = Path(".fedbus")
@@ -69,7 +69,7 @@ class InstanceInfo(BaseModel):
         An edge site, which is a location with its own broker and data, gets only the address of the main broker, if
         ``hub`` is set.
         """
-        if role == SITE and self.hub:
+        if role == EDGE and self.hub:
             return {variable(SiteSettings, "hub"): self.hub}
         values = {
             "NATS_URL": self.nats_url if role else "",

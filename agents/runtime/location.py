@@ -1,6 +1,6 @@
 """The location of an agent, which is the hub or an edge site, and the examples that are stored there.
 
-An edge site is a location that joins a run with its own users. Their examples are in a folder at the site and are never
+An edge site is a location that joins a run with its own users. Their examples are in a folder at the edge and are never
 sent to the hub, which is the main fedbus.
 """
 
@@ -14,7 +14,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.schemas.run_dataset import SiteUsers
+from fedbus.agents.core.schemas.run_dataset import EdgeUsers
 from fedbus.agents.runtime.settings import SiteSettings
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -22,17 +22,17 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref, bucket_of
 from fedbus.data.user_dataset import MEDIA_TYPE
 
-SITE_FILE, TRUTH_FILE = "site.json", "truth.json"
+EDGE_FILE, TRUTH_FILE = "site.json", "truth.json"
 """Files in the folder of an edge site: its users with references to their examples, and the true labels."""
-SEEN_BY_SITES = (
+SEEN_BY_EDGES = (
     "Every edge site can read the labels, predictions and updates of all users in all runs of the hub, and the "
     "examples that the hub stores. A site's examples stay there, but updates can reveal them."
 )
-"""The broker cannot prevent this: sites share a login, and its permissions apply to whole streams."""
+"""The broker cannot prevent this: edges share a login, and its permissions apply to whole streams."""
 _CHUNK_BYTES = 1 << 17
 
 
-class SiteUnknownError(FedbusError):
+class EdgeUnknownError(FedbusError):
     """The path is not an edge site.
 
     `fedbus site prepare DATASET --name NAME -o FOLDER` creates one. `fedbus run start --site` needs its `site.json`.
@@ -41,27 +41,27 @@ class SiteUnknownError(FedbusError):
     code = "site_unknown"
 
 
-def read_site(path: Path) -> SiteUsers:
+def read_edge(path: Path) -> EdgeUsers:
     """Return the content of ``site.json``. ``path`` is the file or its folder.
 
     Raises:
-        SiteUnknownError: the file is missing or malformed.
+        EdgeUnknownError: the file is missing or malformed.
     """
-    file = path / SITE_FILE if path.is_dir() else path
+    file = path / EDGE_FILE if path.is_dir() else path
     hint = "create it at the site: fedbus site prepare DATASET --name NAME -o FOLDER"
     try:
-        return SiteUsers.model_validate_json(file.read_bytes())
+        return EdgeUsers.model_validate_json(file.read_bytes())
     except OSError as error:
-        raise SiteUnknownError(f"{file} cannot be read: {error.strerror}", hint=hint) from None
+        raise EdgeUnknownError(f"{file} cannot be read: {error.strerror}", hint=hint) from None
     except ValidationError as error:
-        raise SiteUnknownError(f"{file} is not a valid site file: {describe_error(error)}", hint=hint) from None
+        raise EdgeUnknownError(f"{file} is not a valid site file: {describe_error(error)}", hint=hint) from None
 
 
 @dataclass(frozen=True)
 class Location:
     """The hub, or an edge site with its name and its folder. The hub has no name."""
 
-    site: str = ""
+    edge: str = ""
     folder: Path = Path()
 
     @staticmethod
@@ -69,25 +69,25 @@ class Location:
         """Return the location of this process, from ``FEDBUS_SITE_FOLDER``.
 
         Raises:
-            SiteUnknownError: the folder has no valid ``site.json``.
+            EdgeUnknownError: the folder has no valid ``site.json``.
         """
         folder = SiteSettings().folder
-        return Location() if folder is None else Location(read_site(folder).site, folder)
+        return Location() if folder is None else Location(read_edge(folder).site, folder)
 
     def consumer(self, role: str) -> str:
         """Return the name of this role's durable consumer. Each location has its own, so that each reads all events."""
-        return f"{role}-{self.site}" if self.site else role
+        return f"{role}-{self.edge}" if self.edge else role
 
     def has(self, ref: Ref | None) -> bool:
         """Return whether these examples belong to this location. Real users, which have none, belong to the hub."""
-        return (ref.site if ref else "") == self.site
+        return (ref.edge if ref else "") == self.edge
 
     def find(self, sha256: str) -> Ref | None:
-        """Return the reference to examples in the site's folder, or None if they are not there or this is the hub."""
+        """Return the reference to examples in the edge's folder, or None if they are not there or this is the hub."""
         path = self.folder / f"sha256-{sha256}"
-        if not self.site or not path.is_file():
+        if not self.edge or not path.is_file():
             return None
-        return site_ref(self.site, sha256, path.stat().st_size)
+        return edge_ref(self.edge, sha256, path.stat().st_size)
 
     async def examples(self, bus: EventBus, ref: Ref) -> bytes:
         """Return a user's examples after checking their digest.
@@ -96,7 +96,7 @@ class Location:
             ObjectMissingError: they are not at this location.
             ObjectCorruptError: they were changed.
         """
-        if not self.site:
+        if not self.edge:
             return await bus.objects.get(ref)
         path = self._path(ref)
         data = await asyncio.to_thread(path.read_bytes)
@@ -105,28 +105,28 @@ class Location:
         return data
 
     def check(self, ref: Ref) -> None:
-        """Check that a site has these examples. At the hub, do nothing, because they are in the object store.
+        """Check that an edge has these examples. At the hub, do nothing, because they are in the object store.
 
         Raises:
-            ObjectMissingError: the site does not have them.
+            ObjectMissingError: the edge does not have them.
         """
-        if self.site:
+        if self.edge:
             self._path(ref)
 
     def _path(self, ref: Ref) -> Path:
         path = self.folder / ref.name
         if not path.is_file():
             raise ObjectMissingError(
-                f"site {self.site} has no examples {ref.name}",
+                f"site {self.edge} has no examples {ref.name}",
                 hint="start the run with the newest site.json of this site, or prepare the same examples again",
             )
         return path
 
     async def stream(self, ref: Ref, *, start: int, end: int) -> AsyncGenerator[bytes, None]:
-        """Yield the bytes from ``start`` up to ``end`` of a site's examples in chunks, without checking their digest.
+        """Yield the bytes from ``start`` up to ``end`` of an edge's examples in chunks, without checking their digest.
 
         Raises:
-            ObjectMissingError: the site does not have them.
+            ObjectMissingError: the edge does not have them.
         """
         with self._path(ref).open("rb") as file:
             file.seek(start)
@@ -135,6 +135,6 @@ class Location:
                 yield chunk
 
 
-def site_ref(site: str, sha256: str, size: int) -> Ref:
-    """Return the reference to examples in the folder of a site."""
-    return Ref(bucket=bucket_of(site), name=f"sha256-{sha256}", size=size, sha256=sha256, media_type=MEDIA_TYPE)
+def edge_ref(edge: str, sha256: str, size: int) -> Ref:
+    """Return the reference to examples in the folder of an edge."""
+    return Ref(bucket=bucket_of(edge), name=f"sha256-{sha256}", size=size, sha256=sha256, media_type=MEDIA_TYPE)

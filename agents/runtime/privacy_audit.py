@@ -116,8 +116,8 @@ async def audit_user(
     manifest = await read_document(bus, started.artifacts, ArtifactManifest)
     _check_model(manifest)
     dataset = await asyncio.to_thread(RunDataset.model_validate_json, await bus.objects.get(started.dataset))
-    at_sites = {each.user for each in dataset.users if each.examples.site}
-    if user in at_sites:
+    at_edges = {each.user for each in dataset.users if each.examples.edge}
+    if user in at_edges:
         raise AuditRefusedError(
             f"{user} is a user of an edge site, whose examples stay there", hint=_ONLY_SIMULATED_HINT
         )
@@ -126,7 +126,7 @@ async def audit_user(
         raise UpdateUnknownError(f"{started.run} has no user {user!r}", hint=f"its users are {names}")
     state = await _published_round(bus, started, user, number)
     updates = {name: each.update for name, each in state.accepted().items()}
-    simulated = {name: each for name, each in updates.items() if not (name in at_sites or each.metrics.own_examples)}
+    simulated = {name: each for name, each in updates.items() if not (name in at_edges or each.metrics.own_examples)}
     user = user or next(iter(simulated), None)
     if user is None or user not in simulated:
         message = f"{user or 'every user'} trained on own examples or with an own function in round {state.round}"

@@ -31,7 +31,7 @@ from fedbus.bus.errors import BrokerUnavailableError, FedbusError
 from fedbus.bus.process.files import remove_left_behind
 from fedbus.bus.process.logs import ThrottledLog, configure
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, background, set_by_signals
-from fedbus.bus.schemas.payload import SITE
+from fedbus.bus.schemas.payload import EDGE
 
 Body = Callable[[Bus, asyncio.Event], Awaitable[None]]
 """The work of an agent. It gets the bus, and an event that is set when the agent has to stop."""
@@ -55,9 +55,9 @@ def own_id() -> str:
     return f"{os.getpid()}-{secrets.token_hex(3)}"
 
 
-def site_of(agent: str) -> str:
-    """Return the edge site of an agent from its id in heartbeats, which is ``SITE-`` followed by `own_id`."""
-    # `own_id` has two parts, and the name of a site may contain hyphens.
+def edge_of(agent: str) -> str:
+    """Return the edge site of an agent from its id in heartbeats, which is ``EDGE-`` followed by `own_id`."""
+    # `own_id` has two parts, and the name of an edge may contain hyphens.
     return agent.rsplit("-", 2)[0]
 
 
@@ -157,12 +157,12 @@ async def _serve_metrics(role: str) -> AsyncIterator[Callable[[Bus], None]]:
 
 async def _send_heartbeats(bus: Bus, role: str) -> None:
     process = own_id()
-    if bus.connection.user == SITE:
+    if bus.connection.user == EDGE:
         # Imported here, because most agents do not need it.
         from fedbus.agents.runtime.location import Location
 
         # All agents of an edge site log in with the role ``site``, and the broker accepts no other role from them.
-        role, process = SITE, f"{Location.here().site}-{process}"
+        role, process = EDGE, f"{Location.here().edge}-{process}"
     started = time.monotonic()
     while True:
         now, statistics = datetime.now(UTC), bus.statistics()

@@ -1,6 +1,6 @@
 """Connect the broker of an edge site to a hub, as a NATS leaf node.
 
-The site's broker has no JetStream and stores nothing. It forwards JetStream requests to the hub, and addresses them
+The edge's broker has no JetStream and stores nothing. It forwards JetStream requests to the hub, and addresses them
 to the hub's JetStream domain. While the hub cannot be reached, these requests get no reply.
 """
 
@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from urllib.parse import urlsplit
 
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.payload import SITE
+from fedbus.bus.schemas.payload import EDGE
 
 DOMAIN = "hub"
 """JetStream domain of the hub."""
@@ -33,15 +33,15 @@ def map_to_hub_domain(subjects: Iterable[str]) -> list[str]:
 
 
 def hub_config(host: str, port: int) -> str:
-    """Return the nats-server config block that lets sites connect. They log in as the role ``site``.
+    """Return the nats-server config block that lets edges connect. They log in as the role ``site``.
 
-    Compression is off, so that operators can inspect the traffic that leaves a site. The hub does not advertise its own
-    addresses, because sites may not be able to reach them.
+    Compression is off, so that operators can inspect an edge's traffic. The hub does not advertise its own
+    addresses, because edges may not be able to reach them.
     """
     return f"leafnodes: {json.dumps({'listen': f'{host}:{port}', 'compression': 'off', 'no_advertise': True})}\n"
 
 
-def site_config(hubs: Sequence[str]) -> str:
+def edge_config(hubs: Sequence[str]) -> str:
     """Return the nats-server config blocks of an edge site's broker.
 
     They contain the connection to a hub, and redirect JetStream requests to it.
@@ -78,5 +78,5 @@ def hub_urls(text: str) -> list[str]:
 
 
 def hub_url(host: str, port: int, password: str) -> str:
-    """Return the address of one of the hub's brokers, with the login for sites."""
-    return f"nats://{SITE}:{password}@{host}:{port}"
+    """Return the address of one of the hub's brokers, with the login for edges."""
+    return f"nats://{EDGE}:{password}@{host}:{port}"

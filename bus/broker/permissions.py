@@ -28,7 +28,7 @@ from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.broker.topology import BUCKET, DELETION_STREAM, DLQ_STREAM, OBJECT_STREAM, TOKEN_STREAM
 from fedbus.bus.errors import BrokerOutdatedError, NoWordsError
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, GATEWAY_ACTIONS, audit_filter
-from fedbus.bus.schemas.payload import GATEWAY, GC, OPERATOR, SITE, live_messages, messages_of, roles
+from fedbus.bus.schemas.payload import EDGE, GATEWAY, GC, OPERATOR, live_messages, messages_of, roles
 from fedbus.bus.schemas.subjects import (
     ALL_DELETIONS,
     ALL_TOKENS,
@@ -108,7 +108,7 @@ _COLLECTOR_SUBJECTS = (
     f"{_API}.STREAM.PURGE.{OBJECT_STREAM}",
     f"{_API}.STREAM.MSG.DELETE.{OBJECT_STREAM}",
 )
-_ADDED_ROLES = (SITE, GC)
+_ADDED_ROLES = (EDGE, GC)
 """Roles that the first version did not have. Its brokers refuse their logins."""
 
 
@@ -121,8 +121,8 @@ def writable_subjects(role: str) -> list[str]:
         subjects += _OPERATOR_SUBJECTS
     if role in (GC, OPERATOR):
         subjects += _COLLECTOR_SUBJECTS
-    # Nothing is published on ``LINK_SUBJECT``. It makes the broker of a site forward events to the hub.
-    return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == SITE else subjects
+    # Nothing is published on ``LINK_SUBJECT``. It makes the broker of an edge forward events to the hub.
+    return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == EDGE else subjects
 
 
 def denied_subjects(role: str) -> list[str]:
@@ -144,7 +144,7 @@ def denied_subjects(role: str) -> list[str]:
             f"$JS.ACK.{stream}.{other}.>",
         )
     ]
-    return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == SITE else subjects
+    return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == EDGE else subjects
 
 
 def _own_messages(role: str) -> list[str]:
@@ -158,10 +158,10 @@ def _own_messages(role: str) -> list[str]:
 def _own_consumers(role: str) -> list[str]:
     """Return the subjects with which a role's workers share events, write dead letters and handle retries.
 
-    The consumers of edge sites have names that the broker's config cannot list, so the subjects for sites have a
+    The consumers of edge sites have names that the broker's config cannot list, so the subjects for edges have a
     wildcard in place of the name. ``denied_subjects`` excludes the consumers of other roles.
     """
-    name = "*" if role == SITE else role
+    name = "*" if role == EDGE else role
     return [
         *(
             f"{_API}.CONSUMER.{verb}.{stream}.{name}"

@@ -21,7 +21,7 @@ from typing import BinaryIO
 from pydantic import SecretStr
 
 from fedbus.bus.broker.full_disk import storage_limit, until_restart_helps
-from fedbus.bus.broker.leaf import DOMAIN, hub_config, site_config
+from fedbus.bus.broker.leaf import DOMAIN, edge_config, hub_config
 from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.store_upgrade import allow_deletions
@@ -190,7 +190,7 @@ async def embedded_server(
     host: str = "127.0.0.1",
     passwords: Mapping[str, str] | None = None,
     member: Member | None = None,
-    sites: tuple[str, int] | None = None,
+    edges: tuple[str, int] | None = None,
     hubs: Sequence[str] = (),
 ) -> AsyncIterator[EmbeddedServer]:
     """Run a broker until the end of the block. On Linux, it also ends if this process is killed.
@@ -204,7 +204,7 @@ async def embedded_server(
         passwords: a password for each role. Each role then has its own permissions (``fedbus.bus.broker.permissions``),
             and there is no token.
         member: cluster settings (``fedbus.bus.broker.cluster``).
-        sites: address and port at which the brokers of edge sites connect to this one.
+        edges: address and port at which the brokers of edge sites connect to this one.
         hubs: addresses of a hub's brokers. This broker then belongs to an edge site, and stores nothing
             (``fedbus.bus.broker.leaf``).
 
@@ -221,7 +221,7 @@ async def embedded_server(
         token = "" if passwords else token or _load_or_create(store / "token", lambda: secrets.token_urlsafe(24))
         # JSON strings are also valid in nats-server's config format.
         blocks = authorization(passwords) if passwords else f"authorization {{ token: {json.dumps(token)} }}\n"
-        blocks += (member.config(host) if member else "") + (hub_config(*sites) if sites else "")
+        blocks += (member.config(host) if member else "") + (hub_config(*edges) if edges else "")
         name = "fedbus"
         if member:
             name = member.name
@@ -229,7 +229,7 @@ async def embedded_server(
             name = f"site-{secrets.token_hex(4)}"
 
         def write_config(port: int) -> Path:
-            storage = site_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if sites else "")
+            storage = edge_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if edges else "")
             return _write_config(store, host, port, blocks + storage, name)
 
         # A cluster keeps the settings of its streams in a log of its own.

@@ -16,7 +16,7 @@ from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError
 from fedbus.bus.process.logs import ThrottledLog
-from fedbus.bus.schemas.payload import SITE
+from fedbus.bus.schemas.payload import EDGE
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 ANSWER_S = 30.0
@@ -112,4 +112,4 @@ def _may_get_jetstream(link: BrokerConnection) -> bool:
     """Return whether JetStream can become available: on this server, in its cluster, or at the hub of an edge site."""
     # nats-py 2.16 has no public access to this part of the server's greeting.
     greeting = link.nc._server_info
-    return bool(greeting.get("jetstream") or greeting.get("cluster") or link.user == SITE)
+    return bool(greeting.get("jetstream") or greeting.get("cluster") or link.user == EDGE)

@@ -206,7 +206,7 @@ async def read_needed_objects(
                 continue
             reference = (waiting or bulk).popleft()
             ref = reference.ref
-            if ref.site or ref.sha256 in gone:
+            if ref.edge or ref.sha256 in gone:
                 continue
             if ref.sha256 not in seen:
                 seen.add(ref.sha256)

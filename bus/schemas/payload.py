@@ -24,8 +24,8 @@ GATEWAY = "gateway"
 """The role that accepts connections from clients. It may read the records of their join tokens."""
 GC = "gc"
 """The role of garbage collection. It deletes objects that no event refers to, and publishes no events."""
-SITE = "site"
-"""The role that all agents of an edge site share, because the site's broker forwards their messages to the hub over one
+EDGE = "site"
+"""The role that all agents of an edge site share, because the edge's broker forwards their messages to the hub over one
 connection (``fedbus.bus.broker.leaf``)."""
 EVERY_ROLE = ("*",)
 """Value of ``PUBLISHERS`` for messages that every role may publish."""
@@ -139,7 +139,7 @@ class Live(BusMessage):
 
 
 _messages: dict[str, type[BusMessage]] = {}
-_roles = dict.fromkeys((OPERATOR, GATEWAY, SITE, GC))
+_roles = dict.fromkeys((OPERATOR, GATEWAY, EDGE, GC))
 
 
 def new_role(name: str) -> str:

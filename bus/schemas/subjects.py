@@ -29,8 +29,8 @@ EVENT_STREAM = "EVENTS"
 LINK_SUBJECT = "ev.site"
 """A subject that edge sites are both allowed and denied to publish on, so that it stays unused.
 
-Without it, a site's broker would not forward events to the hub. The hub's nats-server (2.15) announces that it receives
-``EVENTS`` only if one of the subjects that the site may publish on has a literal second token."""
+Without it, an edge's broker would not send events to the hub. The hub's nats-server (2.15) announces that it receives
+``EVENTS`` only if one of the subjects that the edge may publish on has a literal second token."""
 DEAD_LETTERS = "dlq.>"
 ALL_TOKENS = "token.*"
 ALL_DELETIONS = "deleted.*"

@@ -19,7 +19,7 @@ MAX_CLASSES = 10_000
 many labels."""
 MAX_CLASS_NAME = 200
 """Characters of the longest class name. Browser tabs reject a model that has a longer one."""
-_SITE_PREFIX = "site-"
+_EDGE_PREFIX = "site-"
 """Start of the bucket name in references to objects that stay at an edge site."""
 
 NAME_PATTERN = re.compile("[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
@@ -63,9 +63,14 @@ class Ref(Frozen):
     media_type: str = Field(default="application/octet-stream", max_length=100)
 
     @property
-    def site(self) -> str:
+    def edge(self) -> str:
         """Name of the edge site that stores the object on its own disk; empty if it is in the object store."""
-        return self.bucket.removeprefix(_SITE_PREFIX) if self.bucket.startswith(_SITE_PREFIX) else ""
+        return self.bucket.removeprefix(_EDGE_PREFIX) if self.bucket.startswith(_EDGE_PREFIX) else ""
+
+    @property
+    def site(self) -> str:
+        """The name of ``edge`` in released versions."""
+        return self.edge
 
 
 class RefWithin(Ref):
@@ -82,6 +87,6 @@ class RefWithin(Ref):
         return Ref(name=f"sha256-{self.sha256}", size=self.size, sha256=self.sha256, media_type=self.media_type)
 
 
-def bucket_of(site: str) -> str:
+def bucket_of(edge: str) -> str:
     """Return the bucket name in references to objects that an edge site stores only on its own disk."""
-    return f"{_SITE_PREFIX}{site}"
+    return f"{_EDGE_PREFIX}{edge}"

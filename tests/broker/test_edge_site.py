@@ -22,17 +22,17 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_dataset import RunDataset, SiteUsers
+from fedbus.agents.core.schemas.run_dataset import EdgeUsers, RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.runtime.location import SITE_FILE
+from fedbus.agents.runtime.location import EDGE_FILE
+from fedbus.agents.runtime.run_control.edge_setup import make_edge
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.edge import running_edge
 from fedbus.agents.tools.system.local_system import running_system
-from fedbus.agents.tools.system.site import running_site
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords
@@ -41,7 +41,7 @@ from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.payload import SITE, payloads
+from fedbus.bus.schemas.payload import EDGE, payloads
 from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import partition
@@ -65,13 +65,13 @@ class Joined:
 
     bus: Bus
     line: Proxy
-    site: SiteUsers
+    site: EdgeUsers
     folder: Path
-    at_site: InstanceInfo
+    at_edge: InstanceInfo
 
     async def run(self, name: str, meanwhile: Callable[[], Awaitable[None]] | None = None) -> list[ModelPublished]:
         """Complete a run with users of the hub and of the site, and return its models."""
-        sources = RunSources(sites=(self.folder / SITE_FILE,))
+        sources = RunSources(edges=(self.folder / EDGE_FILE,))
         await start_run(self.bus, name, small(users=HERE + AT_SITE, rounds=2), sources)
         await self.bus.publish(RoundStarted(run=name, round=1))
         models = []
@@ -100,16 +100,16 @@ async def joined(folder: Path) -> AsyncIterator[Joined]:
     # Take images from the end, because the hub's users have the first ones.
     last = len(pictures) - 1
     owned = [[last - index for index in indices] for indices in partition(pictures, AT_SITE, 4, "in-order", seed=0)]
-    site = make_site("lyon", pictures, owned, folder / "site")
+    site = make_edge("lyon", pictures, owned, folder / "site")
     (port,) = free_ports(1)
     async with (
-        running_system(folder / "hub", folder / "hub-logs", gateway_port=0, sites_port=port) as hub,
+        running_system(folder / "hub", folder / "hub-logs", gateway_port=0, edges_port=port) as hub,
         proxy(f"127.0.0.1:{port}") as line,
     ):
         line.keeps = True
-        address = hub_url("127.0.0.1", line.port, hub.connection.passwords[SITE])
+        address = hub_url("127.0.0.1", line.port, hub.connection.passwords[EDGE])
         async with (
-            running_site(
+            running_edge(
                 folder / "site", address, folder / "store", folder / "site-logs", gateway_port=0, say=log.warning
             ) as edge,
             Bus.connect(hub.connection.settings(), name="test", wait_s=10) as bus,
@@ -162,8 +162,8 @@ async def test_pictures_stay_at_their_site_and_a_cut_link_changes_no_model(tmp_p
         started = next(data for data in events if isinstance(data, RunStarted))
         dataset = RunDataset.model_validate_json(await both.bus.objects.get(started.dataset))
         of_hub = next(data.update for data in updates if data.user.startswith("user"))
-        token = {"Authorization": f"Bearer {both.at_site.join_token}"}
-        async with httpx.AsyncClient(base_url=both.at_site.gateway_url, headers=token, timeout=30) as http:
+        token = {"Authorization": f"Bearer {both.at_edge.join_token}"}
+        async with httpx.AsyncClient(base_url=both.at_edge.gateway_url, headers=token, timeout=30) as http:
             for ref, status in ((of_hub, 200), (dataset.users[0].shard, 200), (dataset.held_out, 404)):
                 assert (await http.get(f"/objects/{ref.name.removeprefix('sha256-')}")).status_code == status
 
@@ -182,26 +182,26 @@ async def test_a_site_says_what_a_labeller_and_a_gateway_say_and_nothing_else(tm
     """The hub enforces this even if the site's own broker allows everything."""
     (port,) = free_ports(1)
     passwords = new_passwords()
-    address = hub_url("127.0.0.1", port, passwords[SITE])
+    address = hub_url("127.0.0.1", port, passwords[EDGE])
     async with (
-        embedded_server(tmp_path / "hub", passwords=passwords, sites=("127.0.0.1", port)) as hub,
+        embedded_server(tmp_path / "hub", passwords=passwords, edges=("127.0.0.1", port)) as hub,
         Bus.connect(hub.settings, name="cli", wait_s=10) as bus,
         embedded_server(tmp_path / "site", hubs=[address]) as broker,
-        Bus.connect(broker.settings.model_copy(update={"inbox_prefix": inbox_prefix(SITE)}), name="site") as site,
+        Bus.connect(broker.settings.model_copy(update={"inbox_prefix": inbox_prefix(EDGE)}), name="site") as site,
         Bus.connect(hub.settings_for("gateway"), name="gateway", wait_s=10) as gateway,
         gateway.pull("gateway", "ev.>") as tasks,
     ):
         for payload in payloads():
             subject = event_subject(subject_example(payload))
             sending = await site.pipeline.send(subject, b"{}")
-            if SITE in payload.PUBLISHERS:
+            if EDGE in payload.PUBLISHERS:
                 async with asyncio.timeout(10):
                     assert (await sending).sequence > 0
             else:
                 with pytest.raises(nats.js.errors.NoStreamResponseError):
                     await asyncio.wait_for(sending, 10)
         count = await bus.last_sequence()
-        assert count == sum(SITE in payload.PUBLISHERS for payload in payloads())
+        assert count == sum(EDGE in payload.PUBLISHERS for payload in payloads())
         # The site has no access to the tasks, streams or replies of others.
         js = site.connection.js
         for request in (
@@ -221,21 +221,21 @@ async def test_a_site_says_what_a_labeller_and_a_gateway_say_and_nothing_else(tm
 
 
 async def test_a_site_can_read_what_its_guide_says(tmp_path: Path) -> None:
-    """If this fails because a site can read less, correct ``SEEN_BY_SITES`` and the guide."""
+    """If this fails because a site can read less, correct ``SEEN_BY_EDGES`` and the guide."""
     (port,) = free_ports(1)
     passwords = new_passwords()
-    address = hub_url("127.0.0.1", port, passwords[SITE])
+    address = hub_url("127.0.0.1", port, passwords[EDGE])
     async with (
-        embedded_server(tmp_path / "hub", passwords=passwords, sites=("127.0.0.1", port)) as hub,
+        embedded_server(tmp_path / "hub", passwords=passwords, edges=("127.0.0.1", port)) as hub,
         Bus.connect(hub.settings, name="cli", wait_s=10) as bus,
         embedded_server(tmp_path / "lyon", passwords=new_passwords(), hubs=[address]) as lyon_broker,
         embedded_server(tmp_path / "oslo", passwords=new_passwords(), hubs=[address]) as oslo_broker,
-        Bus.connect(lyon_broker.settings_for(SITE), name="lyon") as lyon,
-        Bus.connect(oslo_broker.settings_for(SITE), name="oslo") as oslo,
+        Bus.connect(lyon_broker.settings_for(EDGE), name="lyon") as lyon,
+        Bus.connect(oslo_broker.settings_for(EDGE), name="oslo") as oslo,
     ):
         # Oslo takes no part in this run.
-        made = make_site("lyon", load_dataset(DEFAULT_USERS_DATA), [[0, 1]], tmp_path / "site")
-        started = await start_run(bus, "run", small(users=2), RunSources(sites=(tmp_path / "site" / SITE_FILE,)))
+        made = make_edge("lyon", load_dataset(DEFAULT_USERS_DATA), [[0, 1]], tmp_path / "site")
+        started = await start_run(bus, "run", small(users=2), RunSources(edges=(tmp_path / "site" / EDGE_FILE,)))
         (user,) = made.users
         labelled = ImagesLabelled(run="run", user=user.user, shard=user.shard, labels=(3, 1), provider="truth")
         await lyon.publish(labelled)

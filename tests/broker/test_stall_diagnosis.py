@@ -12,7 +12,7 @@ import pytest_asyncio
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, SealsChecked
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.location import site_ref
+from fedbus.agents.runtime.location import edge_ref
 from fedbus.agents.runtime.process import own_id
 from fedbus.agents.tools.cli import stall_diagnosis as module
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S, StallDiagnosis, stall_diagnosis
@@ -146,7 +146,7 @@ async def test_no_client_is_reported_only_if_all_gateways_have_none(
 
 
 async def test_a_missing_site_with_unlabelled_users_is_named(bus: Bus, diagnosis: StallDiagnosis) -> None:
-    shard = site_ref("lyon", "a" * 64, 1)
+    shard = edge_ref("lyon", "a" * 64, 1)
     users = (UserShard(user="lyon-000", shard=shard), UserShard(user="user-0000", shard=await bus.objects.put(b"")))
     dataset = RunDataset(classes=("a", "b"), users=users, held_out=shard)
     ref = await bus.objects.put(dataset.model_dump_json().encode())

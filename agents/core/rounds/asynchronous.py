@@ -50,7 +50,7 @@ def round_state(started: RunStarted, number: int) -> RoundState:
             config.quorum,
             equal_weights=equal_weights,
             answers=answers,
-            waits_for_all=bool(config.real_users),
+            waits_for_all=bool(config.sites),
         )
     return AsynchronousRound(
         started.run,

@@ -222,7 +222,7 @@ class RunState:
 
     def __post_init__(self) -> None:
         self.stop = StopRule(self.started.config)
-        self._real = dict.fromkeys(self.started.config.real_users, "")
+        self._real = dict.fromkeys(self.started.config.sites, "")
         """The real users, each with its present problem. They need no labels, and get tasks even while away."""
         self._has_places = self.started.config.visitors is not None
         self.further_places = FurtherPlaces(self.started.config)

@@ -43,12 +43,12 @@ class Notice(NamedTuple):
     is_warning: bool = False
 
 
-def check_protected_start(config: RunConfig, parameters: int, *, has_sites: bool = False, max_upload: int = 0) -> None:
+def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool = False, max_upload: int = 0) -> None:
     """Check that a protected run can work with its model and its users. Plain runs pass.
 
     Args:
         parameters: the number of trainable parameters.
-        has_sites: whether users of edge sites take part.
+        has_edges: whether users of edge sites take part.
         max_upload: the gateway's limit of an update in bytes, if it is known.
 
     Raises:
@@ -57,7 +57,7 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_sites: bool
     """
     if config.protection is None:
         return
-    if has_sites:
+    if has_edges:
         raise ProtectionConflictError(
             "edge sites send the labels of their examples to the hub, and no mask hides them",
             hint="start the run without edge sites, or without protection",

@@ -146,7 +146,7 @@ class StopRule:
     @property
     def _absences(self) -> str:
         """The end of a reason, which names the sites that are not in the newest score."""
-        absent = sorted(set(self.config.real_users) - self._scorers)
+        absent = sorted(set(self.config.sites) - self._scorers)
         return f"; the score leaves out {some_of(absent, SHOWN_SITES)}" if absent else ""
 
     @property

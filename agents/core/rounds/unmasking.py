@@ -60,7 +60,7 @@ class MaskedSum:
         if plan.protection is None:
             raise UnusableSumError(f"the plan of round {plan.round} is that of a plain run")
         self._terms, self._planned = terms_of(started.config), plan.protection
-        self._has_reports = not started.config.real_users and (not started.simulated or started.simulated.has_reports)
+        self._has_reports = not started.config.sites and (not started.simulated or started.simulated.has_reports)
         """False if a training function of a simulation trains, because it measures no accuracy and no loss."""
         self._total = np.zeros(plan.values + REPORT_LENGTH, np.uint64)
         self._users = 0

@@ -48,10 +48,10 @@ from fedbus.agents.core.schemas.task_spec import ManifestFiles, TaskSpec
 from fedbus.bus.schemas.audit import Person
 from fedbus.bus.schemas.payload import (
     BULK,
+    EDGE,
     EVERY_ROLE,
     GATEWAY,
     OPERATOR,
-    SITE,
     Document,
     Live,
     Payload,
@@ -162,7 +162,7 @@ class ImagesLabelled(Payload):
     """The examples of one user were labelled. Examples without a usable label are dropped from training."""
 
     TYPE = "images.labelled"
-    PUBLISHERS = (LABELLER, SITE)
+    PUBLISHERS = (LABELLER, EDGE)
     user: UserToken = Field(description="name of the user whose examples were labelled")
     shard: Annotated[Ref, BULK] = Field(description="safetensors object with the user's examples")
     labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER)] = Field(
@@ -341,7 +341,7 @@ class UpdateSubmitted(UserPayload):
     """
 
     TYPE = "update.submitted"
-    PUBLISHERS = (GATEWAY, SITE)
+    PUBLISHERS = (GATEWAY, EDGE)
     base_model: Sha256 = Field(description="SHA-256 of the model that the client trained from")
     update: Ref | RefWithin = Field(description="the encoded update, as an object or as a part of one")
     encoding: str = Field(max_length=32, description="encoding of the update's values, such as float32")
@@ -388,7 +388,7 @@ class UpdateRejected(UserPayload):
     """
 
     TYPE = "update.rejected"
-    PUBLISHERS = (AGGREGATOR, GATEWAY, SITE)
+    PUBLISHERS = (AGGREGATOR, GATEWAY, EDGE)
     attempt: Annotated[Name, Token("name of the rejected attempt")] = Field(
         description="name of the rejected attempt, because one task can have several"
     )
@@ -630,7 +630,7 @@ class RunFinished(Payload):
     """The run ended. Later events of the run have no effect."""
 
     TYPE = "run.finished"
-    PUBLISHERS = (OPERATOR, LABELLER, DISPATCHER, SITE)
+    PUBLISHERS = (OPERATOR, LABELLER, DISPATCHER, EDGE)
     status: Literal["completed", "failed", "cancelled"] = Field(
         description="completed: all rounds have a model; failed: the run cannot go on; cancelled: an operator ended it"
     )
@@ -686,7 +686,7 @@ class Progress(Live):
     """A client reports how far it is with a task. The gateway publishes this several times a task."""
 
     TYPE = "progress"
-    PUBLISHERS = (GATEWAY, SITE)
+    PUBLISHERS = (GATEWAY, EDGE)
     run: RunToken = Field(description="name of the run")
     round: RoundToken = Field(description="number of the round, from 1")
     user: UserToken = Field(description="name of the user whose examples the task trains on")

@@ -629,7 +629,7 @@ class RunConfig(Frozen):
 
     @property
     def real_users(self) -> tuple[str, ...]:
-        """The named users who keep their examples. Only the gateway needs to know that they are sites."""
+        """Another name for ``sites``. Visitors are not among them."""
         return self.sites
 
     @property

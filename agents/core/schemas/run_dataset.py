@@ -118,13 +118,13 @@ class RunDataset(Frozen):
         return {user.user: user.state for user in self.users if user.state is not None}
 
     @property
-    def has_sites(self) -> bool:
+    def has_edges(self) -> bool:
         """Whether users of edge sites take part."""
-        return any(user.shard and user.shard.site for user in self.users)
+        return any(user.shard and user.shard.edge for user in self.users)
 
 
-class SiteUsers(Frozen):
-    """Content of ``site.json``. The hub's operator needs this file to start runs with the site's users."""
+class EdgeUsers(Frozen):
+    """Content of ``site.json``. The hub's operator needs this file to start runs with the edge's users."""
 
     site: SiteName = Field(description="name of the site")
     form: str = Field(max_length=100, description="type and shape of an example, which the model has to match")

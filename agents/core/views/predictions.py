@@ -51,7 +51,7 @@ def predictions_of(events: Sequence[Payload], model: str, hostile: Collection[st
         for data in events
         if isinstance(data, TaskAssigned)
         and data.shard
-        and not (data.holder or data.shard.site or data.user in hostile)
+        and not (data.holder or data.shard.edge or data.user in hostile)
     }
     updates = (data for data in reversed(events) if isinstance(data, UpdateSubmitted) and data.base_model == model)
     return {

@@ -253,7 +253,7 @@ class RunView(RunPhase):
                 self.started = data
                 self._router = RoundRouter(data.config)
                 self._hostile = frozenset(data.attackers)
-                self.real_users = {name: RealUserView(name) for name in data.config.real_users}
+                self.real_users = {name: RealUserView(name) for name in data.config.sites}
             case UserJoined() | UserEvaluated():
                 if user := self.real_users.get(data.user):
                     user.fold(data)

@@ -174,7 +174,7 @@ def check_model(config: RunConfig, sources: RunSources) -> None:
         ProtectionConflictError, NoiseTooStrongError: a protected run cannot work with the model.
     """
     manifest = load_manifest(sources.artifacts, verify=False)
-    check_protected_start(config, manifest.trainable_count, has_sites=bool(sources.sites))
+    check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
     check_methods(config, manifest)
     for folder in (sources.users, sources.evaluated_on):
         dataset = manifest_in(folder)

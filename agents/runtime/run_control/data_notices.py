@@ -12,7 +12,7 @@ from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
-from fedbus.agents.runtime.location import SEEN_BY_SITES, read_site
+from fedbus.agents.runtime.location import SEEN_BY_EDGES, read_edge
 from fedbus.agents.runtime.run_control.code_notices import code_notices
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER, UserExamples, manifest_in, partition_for, users_in
 from fedbus.agents.runtime.run_control.run_sources import RunSources
@@ -52,18 +52,18 @@ def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
 def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
     """Return the notices of a run with these files. Return none if the files are unusable, which the start reports."""
     with suppress(FedbusError, OSError):
-        sites = [read_site(path) for path in sources.sites]
-        users = config.users - sum(len(site.users) for site in sites)
+        edges = [read_edge(path) for path in sources.edges]
+        users = config.users - sum(len(edge.users) for edge in edges)
         lines = [
-            f"Site {site.site} uses {site.examples:,} of its {site.examples + site.unused:,} examples; to use more, "
+            f"Site {edge.site} uses {edge.examples:,} of its {edge.examples + edge.unused:,} examples; to use more, "
             "run fedbus site prepare there with other --users and --examples."
-            for site in sites
-            if site.unused
+            for edge in edges
+            if edge.unused
         ]
         if not is_sample(sources.users):
             chosen = UserExamples(users, config.images_per_user, sources.partition)
             lines += [_skipped_in(sources), unused_in(sources.users, chosen, config.seed)]
-        elif not sites:
+        elif not edges:
             return []
         elif users > 0:
             lines.append(
@@ -72,15 +72,15 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
             )
         if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
             lines.append("The models are evaluated on the bundled sample; `sources.held_out` names your own.")
-        return [*(DataNotice(line, True) for line in lines if line), *_label_and_site_notices(config, bool(sites))]
+        return [*(DataNotice(line, True) for line in lines if line), *_label_and_edge_notices(config, bool(edges))]
     return []
 
 
 def stored_data_notices(config: RunConfig, dataset: RunDataset) -> list[Notice]:
     """Return the notices of a run that reuses a stored dataset. That dataset has no record of unused examples."""
     # A stored dataset does not name its source, so the sample is recognised by its classes.
-    is_own = dataset.has_sites or dataset.classes != manifest_in(DEFAULT_HELD_OUT_DATA).classes
-    return _label_and_site_notices(config, dataset.has_sites) if is_own else []
+    is_own = dataset.has_edges or dataset.classes != manifest_in(DEFAULT_HELD_OUT_DATA).classes
+    return _label_and_edge_notices(config, dataset.has_edges) if is_own else []
 
 
 def _skipped_in(sources: RunSources) -> str:
@@ -94,8 +94,8 @@ def _skipped_in(sources: RunSources) -> str:
     )
 
 
-def _label_and_site_notices(config: RunConfig, has_sites: bool) -> list[Notice]:
-    notices: list[Notice] = [DataNotice(SEEN_BY_SITES, True)] if has_sites else []
+def _label_and_edge_notices(config: RunConfig, has_edges: bool) -> list[Notice]:
+    notices: list[Notice] = [DataNotice(SEEN_BY_EDGES, True)] if has_edges else []
     if config.labelling.provider == "truth" and (rate := config.labelling.error_rate):
         text = f"The run replaces {100 * rate:.3g}% of the labels by wrong ones; `labelling.error_rate=0`"
         notices.append(DataNotice(f"{text} keeps them.", True))

@@ -124,7 +124,7 @@ def resolve_settings(content: Settings, folder: Path, where: str = "settings") -
         training.setdefault("augmentation", default_augmentation().model_dump())
         _check_keys(content, "")
         # With sites or stored objects, ``sources.users`` names the sample although the run has other data.
-        is_elsewhere = sources.sites or content.get("sites") or content.get("visitors")
+        is_elsewhere = sources.edges or content.get("sites") or content.get("visitors")
         only_sample = objects is None and not is_elsewhere and is_sample(sources.users)
         config = with_defaults(RunConfig.model_validate(content), sample=only_sample)
         if config.has_class_sums:
@@ -263,7 +263,7 @@ def sources_in(content: Settings, folder: Path) -> RunSources:
     artifacts = artifacts_folder(spec.artifacts or RunSources.artifacts, folder)
     data = folder / (spec.data or RunSources.users)
     held_out = None if spec.held_out is None else folder / spec.held_out
-    return RunSources(artifacts, data, held_out, spec.partition, tuple(folder / site for site in spec.sites))
+    return RunSources(artifacts, data, held_out, spec.partition, tuple(folder / edge for edge in spec.sites))
 
 
 def _check_keys(content: Settings, table: str) -> None:

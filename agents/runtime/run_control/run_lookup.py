@@ -110,13 +110,13 @@ async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Seque
     return [stored async for stored in stored_events(bus, subjects)]
 
 
-async def users_at_sites(bus: EventBus, started: RunStarted) -> int:
+async def users_at_edges(bus: EventBus, started: RunStarted) -> int:
     """Return how many of a run's users are at edge sites, or 0 if its dataset was deleted or is damaged."""
     try:
         dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
     except (FedbusError, ValueError):
         return 0
-    return sum(bool(user.shard and user.shard.site) for user in dataset.users)
+    return sum(bool(user.shard and user.shard.edge) for user in dataset.users)
 
 
 async def end_of(bus: EventBus, run: str) -> RunFinished | None:

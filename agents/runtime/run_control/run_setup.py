@@ -176,7 +176,7 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
             f"the run's dataset has {len(dataset.users)} users, and its settings {config.users}",
             hint="to change the users, replace [objects] by files under [sources]",
         )
-    check_protected_start(config, refs["base_model"].size // 4, has_sites=dataset.has_sites)
+    check_protected_start(config, refs["base_model"].size // 4, has_edges=dataset.has_edges)
     if depends_on_model(config):
         check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(refs["artifacts"])))
     if forked_from is None:
@@ -337,7 +337,7 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
         classes=tuple(users.classes),
         users=(
             *(UserShard(user=name, shard=shard) for name, shard in zip(names, shards, strict=True)),
-            *read.at_sites,
+            *read.at_edges,
         ),
         held_out=await _put_labelled(bus, held_out),
         truth=await bus.objects.put(json.dumps(truth).encode(), media_type=JSON_TYPE),
@@ -425,9 +425,9 @@ async def _with_backdoor(
             hint=f"use target=0 to target={len(dataset.classes) - 1}",
         )
     users = {user.user: user for user in dataset.users}
-    if at_site := next((name for name in attackers if users[name].examples.site), None):
+    if at_edge := next((name for name in attackers if users[name].examples.edge), None):
         raise AttackError(
-            f"the images of {at_site} do not leave their edge site, so they cannot get a patch",
+            f"the images of {at_edge} do not leave their edge site, so they cannot get a patch",
             hint="choose another attack, or other hostile users with seed=1",
         )
 

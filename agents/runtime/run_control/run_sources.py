@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.core.schemas.setting_list import SourcesSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.location import read_site
+from fedbus.agents.runtime.location import read_edge
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.data_checks import (
     DataMismatchError,
@@ -44,7 +44,7 @@ class RunSources:
         held_out: dataset for evaluation. Default: the folder ``held_out`` next to ``users``, where ``fedbus data
             prepare`` writes it.
         partition: scheme that assigns examples to users, such as ``in-order`` or ``iid``.
-        sites: files ``site.json`` of edge sites, whose users also take part. ``RunConfig.users`` includes them.
+        edges: files ``site.json`` of edge sites, whose users also take part. ``RunConfig.users`` includes them.
         code: own code, with which a simulation trains. If it has a model, ``artifacts`` has no meaning.
     """
 
@@ -52,7 +52,7 @@ class RunSources:
     users: Path = DEFAULT_USERS_DATA
     held_out: Path | None = None
     partition: str = SourcesSpec().partition
-    sites: tuple[Path, ...] = ()
+    edges: tuple[Path, ...] = ()
 
     code: OwnCode | None = None
 
@@ -131,13 +131,13 @@ class StoredSources:
 class ReadData:
     """A run's data.
 
-    ``owned`` are the indices of each simulated user's examples. ``at_sites`` are the users of edge sites.
+    ``owned`` are the indices of each simulated user's examples. ``at_edges`` are the users of edge sites.
     """
 
     users: Dataset
     held_out: Dataset
     owned: Sequence[Sequence[int]]
-    at_sites: tuple[UserShard, ...] = ()
+    at_edges: tuple[UserShard, ...] = ()
     findings: tuple[str, ...] = ()
 
 
@@ -165,7 +165,7 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
         knows_classes = "source" in manifest.base and not manifest.base.get("fresh_head")
     if manifest.kind != config.kind:
         raise DataMismatchError(f"{sources.artifacts} is for the task type {manifest.kind}, not {config.kind}")
-    check_protected_start(config, manifest.trainable_count, has_sites=bool(sources.sites))
+    check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
     check_methods(config, manifest)
     return ReadSources(manifest=manifest, **vars(read_data(config, sources, manifest, knows_classes=knows_classes)))
 
@@ -180,7 +180,7 @@ def read_data(
             hint="simulate more of them with a function that has its own data: fedbus.simulate(…, own_data=True)",
         )
     evaluated_on = sources.evaluated_on
-    if sources.sites and config.users == sum(len(read_site(path).users) for path in sources.sites):
+    if sources.edges and config.users == sum(len(read_edge(path).users) for path in sources.edges):
         # Only edge sites train, so the users' dataset, which has a default, takes no part.
         sources = replace(sources, users=evaluated_on, held_out=evaluated_on)
     users = load_dataset(sources.users)
@@ -209,47 +209,49 @@ def read_data(
             f"{evaluated_on} was standardised differently than {sources.users}",
             hint="prepare both together: fedbus data prepare SOURCE --standardise --held-out FRACTION_OR_SOURCE",
         )
-    at_sites = _at_sites(config.users, sources, manifest, users) if manifest else ()
-    simulated = config.users - len(at_sites)
+    at_edges = _users_at_edges(config.users, sources, manifest, users) if manifest else ()
+    simulated = config.users - len(at_edges)
     owned = (
         partition(users, simulated, config.images_per_user, sources.partition, seed=config.seed) if simulated else []
     )
     check_labelled(held_out, evaluated_on, range(len(held_out)), "evaluation needs")
     # The labels of users of edge sites are not known here.
-    if not knows_classes and not at_sites:
+    if not knows_classes and not at_edges:
         check_classes_trained(users, sources.users, held_out, evaluated_on)
     if config.labelling.provider == "truth":
         used = [index for indices in owned for index in indices]
         check_labelled(users, sources.users, used, "the labeller 'truth' needs")
     findings = doubtful_findings(config, users.manifest, held_out.manifest)
-    return ReadData(users, held_out, owned, at_sites, findings)
+    return ReadData(users, held_out, owned, at_edges, findings)
 
 
-def _at_sites(total: int, sources: RunSources, manifest: ArtifactManifest, local: Dataset) -> tuple[UserShard, ...]:
+def _users_at_edges(
+    total: int, sources: RunSources, manifest: ArtifactManifest, local: Dataset
+) -> tuple[UserShard, ...]:
     """Return the users of edge sites after checking that their data match the model and the ``local`` dataset.
 
     ``total`` is the number of users in the run, including the simulated ones.
     """
-    sites = {path: read_site(path) for path in sources.sites}
-    simulated = total - sum(len(site.users) for site in sites.values())
+    edges = {path: read_edge(path) for path in sources.edges}
+    simulated = total - sum(len(edge.users) for edge in edges.values())
     if simulated < 0:
         raise DataMismatchError(f"the run has {total} users, but its sites have {total - simulated}")
     names = {user_name(index, simulated) for index in range(simulated)}
-    for path, site in sites.items():
-        check_schema(path, site.table, sources.users, local.manifest.table)
-        check_form(str(path), site.form, site.classes, manifest)
-        if site.scaling != local.manifest.scaling:
+    for path, edge in edges.items():
+        check_schema(path, edge.table, sources.users, local.manifest.table)
+        check_form(str(path), edge.form, edge.classes, manifest)
+        if edge.scaling != local.manifest.scaling:
             raise DataMismatchError(
                 f"{path} was standardised differently than {sources.users}",
                 hint=f"prepare the site's data like the others: fedbus data prepare SOURCE --like {sources.users}",
             )
-        for member in site.users:
+        for member in edge.users:
             if member.user in names:
                 raise DataMismatchError(
                     f"user {member.user} of {path} is already in the run", hint="give each site a unique name"
                 )
             names.add(member.user)
-    return tuple(member for site in sites.values() for member in site.users)
+    return tuple(member for edge in edges.values() for member in edge.users)
 
 
 def user_name(index: int, users: int, *, prefix: str = "user") -> str:

@@ -40,16 +40,16 @@ async def start_notices(
         if objects is None or (facts := await _stored_facts(objects, sources)) is None:
             return []
         parameters, dataset = facts
-        has_sites, notices = dataset.has_sites, stored_data_notices(config, dataset)
+        has_edges, notices = dataset.has_edges, stored_data_notices(config, dataset)
     elif isinstance(sources, SiteSources):
-        parameters, has_sites, notices = sources.manifest.trainable_count, False, []
+        parameters, has_edges, notices = sources.manifest.trainable_count, False, []
         if sources.code:
             notices += [DataNotice(text, True) for text in code_notices(config, read_source(sources.code))]
     else:
         files = sources.data if isinstance(sources, DataForModel) else sources
-        has_sites, notices = bool(files.sites), data_notices(config, files)
+        has_edges, notices = bool(files.edges), data_notices(config, files)
         parameters = manifest.trainable_count if manifest else 0
-    check_protected_start(config, parameters, has_sites=has_sites, max_upload=max_upload)
+    check_protected_start(config, parameters, has_edges=has_edges, max_upload=max_upload)
     if manifest:
         notices += [DataNotice(text, True) for text in statistics_warnings(config, manifest)]
     if not is_simulated:

@@ -195,7 +195,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
         dispatcher.state.read_users(dataset)
         gateway, evaluator = GatewayReplay(dataset, {}, has_updates=False), EvaluatorReplay(started, dataset, {}, None)
         checks += [dispatcher.check, gateway.check, evaluator.check]
-        if started.config.real_users:
+        if started.config.sites:
             await _check_scores(PoolingReplay(started, dataset.classes, driver.objects), events, result)
     _check_helpers(started, events, result)
     recomputed: set[int] = set()

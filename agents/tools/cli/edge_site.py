@@ -14,11 +14,11 @@ from pydantic import TypeAdapter, ValidationError
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE, dashboard_url, shared_connection
-from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
+from fedbus.agents.runtime.location import EDGE_FILE, SEEN_BY_EDGES
 from fedbus.agents.runtime.run_control.data_defaults import UserExamples
 from fedbus.agents.runtime.run_control.data_notices import describe_unused
+from fedbus.agents.runtime.run_control.edge_setup import make_edge
 from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import console, print_notice
@@ -29,8 +29,8 @@ from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Threa
 from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.edge import running_edge
 from fedbus.agents.tools.system.local_system import System
-from fedbus.agents.tools.system.site import running_site
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.values import SiteName
@@ -68,12 +68,12 @@ def prepare(
     """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
     loaded = load_dataset(dataset)
     owned = partition(loaded, users, examples, scheme, seed=seed)
-    site = make_site(name, loaded, owned, out)
-    counts = f"{number_of(len(site.users), 'users')} with {number_of(site.examples, 'examples')} in all"
+    edge = make_edge(name, loaded, owned, out)
+    counts = f"{number_of(len(edge.users), 'users')} with {number_of(edge.examples, 'examples')} in all"
     console.print(f"{name}: {counts}, which stay in {out}", soft_wrap=True)
-    if site.unused:
+    if edge.unused:
         print_notice(spelled(describe_unused(loaded, owned, UserExamples(users, examples, scheme), "The site")))
-    console.print(f"copy {out / SITE_FILE} to the hub, and start a run there with --site {SITE_FILE}", soft_wrap=True)
+    console.print(f"copy {out / EDGE_FILE} to the hub, and start a run there with --site {EDGE_FILE}", soft_wrap=True)
 
 
 def up(
@@ -99,10 +99,10 @@ def up(
     check_clients(mix)
     configure("site")
     # The site's labeller publishes the labels of an open run as soon as it has joined.
-    print_notice(SEEN_BY_SITES)
+    print_notice(SEEN_BY_EDGES)
     print_notice(REPLACED)
     store = folder / DEFAULT_STORE
-    system = running_site(
+    system = running_edge(
         folder,
         hub,
         store,

@@ -162,7 +162,7 @@ def replay(
             f"{why_no_held_out}",
             soft_wrap=True,
         )
-    elif "evaluator" in roles and started.config.real_users:
+    elif "evaluator" in roles and started.config.sites:
         console.print("The scores were computed from the sites' sums. Only a site can check its sums.", soft_wrap=True)
     elif "evaluator" in roles and started.config.code_digest:
         console.print("The models were not evaluated again, because the run has own code.", soft_wrap=True)

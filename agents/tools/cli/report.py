@@ -308,7 +308,7 @@ async def _measure(run: str, alone: bool, workers: int | None) -> UserResults | 
 
     async with opened_run(run, command="users") as source:
         events = await events_so_far(source.bus, source.started.run)
-        if source.started.config.real_users:
+        if source.started.config.sites:
             return RunView.of(events)
         try:
             with progress_bar("users") as progress:

@@ -35,7 +35,7 @@ from fedbus.agents.core.views.metric import (
     metric_of,
 )
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
-from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_run, users_at_sites
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_run, users_at_edges
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
 from fedbus.agents.tools.cli.console import console
@@ -178,7 +178,7 @@ def run_show(
     }
     if summary.status == "running" and summary.has.labels:
         rows |= asyncio.run(_device_row(run))
-    if config.real_users:
+    if config.sites:
         rows = _real_rows(summary, rows)
     elif config.visitors:
         rows = asyncio.run(_visitor_rows(summary, rows))
@@ -250,10 +250,10 @@ async def _visitor_rows(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
 
 async def _users_row(started: RunStarted) -> str:
     async with reached("cli") as bus:
-        at_sites = await users_at_sites(bus, started)
-    simulated = started.config.users - at_sites
+        at_edges = await users_at_edges(bus, started)
+    simulated = started.config.users - at_edges
     parts = [f"{simulated} with {examples_per_user(started)}"] if simulated else []
-    return " and ".join(parts + [f"{at_sites} at edge sites"] * bool(at_sites))
+    return " and ".join(parts + [f"{at_edges} at edge sites"] * bool(at_edges))
 
 
 async def _privacy_rows(run: str) -> dict[str, str]:

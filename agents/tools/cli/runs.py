@@ -12,11 +12,11 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.runtime.location import SITE_FILE
+from fedbus.agents.runtime.location import EDGE_FILE
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_sites
+from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_edges
 from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.runtime.run_control.undo import go_back, take_out
@@ -82,7 +82,7 @@ def run_start(
         asyncio.run(_start_from(options, run, from_run, choice, start_round))
         return
     for site in options["site"] or ():
-        if site.stem == str(site) and not (site.is_file() or (site / SITE_FILE).exists()):
+        if site.stem == str(site) and not (site.is_file() or (site / EDGE_FILE).exists()):
             raise typer.BadParameter(f"--site takes the file of an edge site; for invited sites, use --sites {site}")
     request = request_of(options, config_file)
     if researchers_address() and not request.settings.get("sites"):
@@ -132,10 +132,10 @@ async def _begin(
                 f"{ended.reason}",
                 soft_wrap=True,
             )
-    at_sites = 0 if config.sites else await users_at_sites(bus, started)
-    simulated = 0 if config.has_real_users else config.users - at_sites
+    at_edges = 0 if config.sites else await users_at_edges(bus, started)
+    simulated = 0 if config.has_real_users else config.users - at_edges
     users = [f"{number_of(simulated, 'users')} with {examples_per_user(started)} each"] if simulated else []
-    users += [f"{number_of(at_sites, 'users')} at edge sites"] if at_sites else []
+    users += [f"{number_of(at_edges, 'users')} at edge sites"] if at_edges else []
     users += [f"{number_of(len(config.sites), 'sites')} ({', '.join(config.sites)})"] if config.sites else []
     users += [f"{number_of(config.users, 'visitors')} in a round"] if config.visitors else []
     method = f"{config.fit} model from sums" if config.fit else config.strategy

@@ -22,7 +22,7 @@ from fedbus.agents.runtime.connection import (
     misleading_variables,
     shared_connection,
 )
-from fedbus.agents.runtime.location import SEEN_BY_SITES
+from fedbus.agents.runtime.location import SEEN_BY_EDGES
 from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.bus_commands import warn_of_restore
@@ -115,9 +115,10 @@ def up(
     threads: Threads = None,
     metrics_port: MetricsPort = None,
     cluster: Cluster = 1,
-    sites: Annotated[
+    edges_port: Annotated[
         int | None,
         typer.Option(
+            "--sites",
             metavar="PORT",
             min=1,
             max=65_535,
@@ -161,7 +162,7 @@ def up(
         agreed=shared_connection(store),
         metrics_port=metrics_port,
         cluster=cluster,
-        sites_port=sites,
+        edges_port=edges_port,
         aggregators=aggregators,
     )
     asyncio.run(until_interrupted(_up(system, mix, threads, reload, host)))
@@ -181,7 +182,7 @@ async def _up(
             console.print(
                 f"sites      connect to {where}; print their login with: fedbus env site{option}", soft_wrap=True
             )
-            print_notice(SEEN_BY_SITES)
+            print_notice(SEEN_BY_EDGES)
         if metrics_port is not None:
             ports = ", ".join(f"{name} {metrics_port + index}" for index, name in enumerate(system.agents))
             shown = ports if metrics_port else "free ports, see the logs"

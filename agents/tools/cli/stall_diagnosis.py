@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, STORAGE, delays_in
-from fedbus.agents.runtime.process import HEARTBEAT_S, site_of
+from fedbus.agents.runtime.process import HEARTBEAT_S, edge_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.agents.tools.cli.console import print_notice
@@ -35,7 +35,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.payload import GATEWAY, SITE
+from fedbus.bus.schemas.payload import EDGE, GATEWAY
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.bus.stream.live_reader import LiveReader
 
@@ -234,13 +234,13 @@ class StallDiagnosis:
         """Return how many agents of this role are running."""
         return sum(beat.role == role for beat in self.heartbeats.present())
 
-    async def _missing_sites(self) -> list[str]:
+    async def _missing_edges(self) -> list[str]:
         """Return the edge sites that have users without labels and send no heartbeats."""
         assert self.view.started is not None
         with contextlib.suppress(FedbusError, ValidationError):
             dataset = RunDataset.model_validate_json(await self._bus.objects.get(self.view.started.dataset))
-            waiting = {user.examples.site for user in dataset.users if user.user not in self.view.labelled} - {""}
-            running = {site_of(beat.id) for beat in self.heartbeats.present() if beat.role == SITE}
+            waiting = {user.examples.edge for user in dataset.users if user.user not in self.view.labelled} - {""}
+            running = {edge_of(beat.id) for beat in self.heartbeats.present() if beat.role == EDGE}
             return sorted(waiting - running)
         return []
 
@@ -273,15 +273,15 @@ class StallDiagnosis:
             return [f"no {role} is running to {WORK[role]}; start one: fedbus agent {role}" for role in missing]
         helpers = [f"{line}; {_how_to_start(name)}" for name, line in awaited_helpers(self.view).items()]
         if "labeller" in roles:
-            sites = [
-                f"edge site {site}, which has users of this run, is not connected; start it there: fedbus site up"
-                for site in await self._missing_sites()
+            edges = [
+                f"edge site {edge}, which has users of this run, is not connected; start it there: fedbus site up"
+                for edge in await self._missing_edges()
             ]
-            return [*sites, *self.heartbeats.delays(self.view.run), *helpers]
+            return [*edges, *self.heartbeats.delays(self.view.run), *helpers]
         if helpers or not self.view.has.labels:
             return [*helpers, *await absent_users(self._bus, self.view)]
         # Clients may be connected to the gateway of an edge site. ``heartbeats.clients`` does not count them.
-        if "gateway" in roles and not self.present(SITE) and self.heartbeats.clients() == 0:
+        if "gateway" in roles and not self.present(EDGE) and self.heartbeats.clients() == 0:
             if outdated := self.heartbeats.count(OUTDATED):
                 refused = (
                     f"{number_of(outdated, 'clients')} with an outdated version {'was' if outdated == 1 else 'were'}"

@@ -213,7 +213,7 @@ def read_scores(path: Path) -> RunScores:
         except (ValueError, KeyError, TypeError, FedbusError) as error:
             raise line_error(path, number, str(error)) from None
     if not {RunStarted, ModelEvaluated, RunFinished} <= {type(stored.event.data) for stored in events}:
-        is_real = (started := first_start(events)) and started.config.real_users
+        is_real = (started := first_start(events)) and started.config.sites
         hint = "fedbus report shows why" if is_real else "simulate the run again"
         if started and started.config.visitors:
             hint = "fedbus report draws the curves of a run with visitors"

@@ -29,11 +29,11 @@ from fedbus.agents.tools.simulation.custom_training import check_state_kept, met
 from fedbus.agents.tools.simulation.learner import (
     BEFORE_TRAINING,
     EngineLearner,
-    Learner,
     RoundEnd,
     RoundInputs,
     RunData,
     Scores,
+    SimulatedLearner,
     TrainedUpdate,
     Vector,
     checked_update,
@@ -48,7 +48,7 @@ _NO_USER = "held-out"
 """The name under which the code evaluates the held-out examples of fedbus."""
 
 
-class CodeLearner(Learner):
+class SimulatedCodeLearner(SimulatedLearner):
     """Calls the code's ``train``, and its ``evaluate`` or else the engine of the model."""
 
     forks, start_s = False, 8.0

@@ -18,11 +18,11 @@ from fedbus.agents.runtime.fit_examples import FitScorer, PreparedRows
 from fedbus.agents.tools.simulation.custom_training import metrics_of
 from fedbus.agents.tools.simulation.learner import (
     BEFORE_TRAINING,
-    Learner,
     RoundEnd,
     RoundInputs,
     RunData,
     Scores,
+    SimulatedLearner,
     TrainedUpdate,
     Vector,
     checked_update,
@@ -33,7 +33,7 @@ from fedbus.bus.memory.objects import find
 from fedbus.data.user_dataset import decode_examples
 
 
-class SimulatedOwners(Learner):
+class SimulatedOwners(SimulatedLearner):
     """Answers the models of a fit for all users, and scores them on the held-out examples."""
 
     engine = "sums native"

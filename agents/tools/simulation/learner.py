@@ -174,7 +174,7 @@ class RunData:
         return {role: self.folder / file.path for role, file in self.graph.files_of(engine).items()}
 
 
-class Learner(ABC):
+class SimulatedLearner(ABC):
     """Trains users and evaluates models. Each worker process has its own copy.
 
     Attributes:
@@ -217,7 +217,7 @@ class Learner(ABC):
         return CpuSeconds(*(seconds + self.child_seconds for seconds in (self.arithmetic.seconds, jobs, total)))
 
 
-class EngineLearner(Learner):
+class EngineLearner(SimulatedLearner):
     """Trains one user after the other, with the same engine and the same bits as a native client."""
 
     scored_values = BATCH_VALUES

@@ -15,10 +15,10 @@ from fedbus.agents.core.rounds.round_sum import MAX_BATCHED_PARAMETERS
 from fedbus.agents.core.rounds.update_checks import norm_problem
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.tools.simulation.learner import Learner, RoundInputs, TrainedUpdate
+from fedbus.agents.tools.simulation.learner import RoundInputs, SimulatedLearner, TrainedUpdate
 
 
-def train_and_sum(learner: Learner, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> list[TrainedUpdate]:
+def train_and_sum(learner: SimulatedLearner, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> list[TrainedUpdate]:
     """Return the updates of the tasks. Those that are sure to count are summed, if the round allows it and it pays."""
     config, size = shared.summing, len(shared.base)
     if config is None or len(tasks) * encoded_size(config.encoding, size) <= 8 * size:

@@ -32,14 +32,14 @@ from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.cluster.connection import connect
 from fedbus.agents.tools.simulation.cluster.crew import ClusterCrew
 from fedbus.agents.tools.simulation.cluster.parcels import Parcels
-from fedbus.agents.tools.simulation.code_learner import CodeLearner
+from fedbus.agents.tools.simulation.code_learner import SimulatedCodeLearner
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
 from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet, with_files
 from fedbus.agents.tools.simulation.engine_choice import named_device, torch_device
 from fedbus.agents.tools.simulation.fit_learner import SimulatedOwners
-from fedbus.agents.tools.simulation.learner import EngineLearner, Learner, ManyUsersLearner, RunData
+from fedbus.agents.tools.simulation.learner import EngineLearner, ManyUsersLearner, RunData, SimulatedLearner
 from fedbus.agents.tools.simulation.run import HeldOutEvaluations, Restart, SimulatedRun
 from fedbus.agents.tools.simulation.time_shares import TimeShares
 from fedbus.agents.tools.simulation.update_size import check_update_size
@@ -159,7 +159,7 @@ def simulate(
         raise SimulationRefusedError("users without examples need a function that trains them", hint="pass train=…")
     if options.train is not None:
         check_function_settings(config)
-    if isinstance(sources, RunSources) and sources.sites:
+    if isinstance(sources, RunSources) and sources.edges:
         raise SimulationRefusedError(
             "the data of edge sites do not leave them, so they cannot take part in a simulation",
             hint="simulate with the other users, or start a live run: fedbus run start",
@@ -185,11 +185,11 @@ def simulate(
 
 def _learner(
     config: RunConfig, train: TrainUser | None, device: str | None, together: bool, data: RunData, code: OwnCode | None
-) -> Learner:
+) -> SimulatedLearner:
     if config.fit:
         return SimulatedOwners(data, config.fit)
     if code:
-        return CodeLearner(data, code, config)
+        return SimulatedCodeLearner(data, code, config)
     if train is not None:
         return CustomLearner(data, train, keeps_states=config.asynchronous is None)
     if opened := torch_device(None, device):

@@ -29,7 +29,14 @@ from typing import Any, NamedTuple
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.machine import ONE_THREAD, available_cores
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError
-from fedbus.agents.tools.simulation.learner import Learner, RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.learner import (
+    RoundEnd,
+    RoundInputs,
+    Scores,
+    SimulatedLearner,
+    TrainedUpdate,
+    Vector,
+)
 from fedbus.agents.tools.simulation.partial_sums import train_and_sum
 from fedbus.agents.tools.simulation.processes import (
     FreshProcess,
@@ -81,7 +88,7 @@ class Elastic:
         most: the largest number of workers. With 1, all work stays in this process.
     """
 
-    def __init__(self, learner: Learner, most: int) -> None:
+    def __init__(self, learner: SimulatedLearner, most: int) -> None:
         self._learner, self._most, self._cores = learner, most, min(most, available_cores())
         self._models = deque[_Evaluation]()
         """The models to evaluate in this process."""
@@ -256,7 +263,7 @@ class _Workers:
         _NotCopiedError: the learner cannot be pickled, or a fresh worker cannot load it.
     """
 
-    def __init__(self, learner: Learner, count: int, *, forks: bool) -> None:
+    def __init__(self, learner: SimulatedLearner, count: int, *, forks: bool) -> None:
         self._learner = learner
         self._waiting = deque[tuple[int, _Training | _Evaluation]]()
         self._workers: dict[Connection, _Worker] = {}
@@ -439,7 +446,10 @@ def work_on_copy(descriptor: int, *mailboxes: int) -> None:
 
 
 def _work(
-    connection: Connection, mailboxes: Sequence[Mailbox], learner: Learner, inherited: Sequence[Connection] = ()
+    connection: Connection,
+    mailboxes: Sequence[Mailbox],
+    learner: SimulatedLearner,
+    inherited: Sequence[Connection] = (),
 ) -> None:
     """Carry out jobs until the simulation closes the connection."""
     # Ctrl-C reaches all processes of the terminal. The simulation ends its workers itself.

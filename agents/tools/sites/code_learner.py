@@ -21,7 +21,15 @@ from fedbus.agents.runtime.own_code.metrics import MetricReader
 from fedbus.agents.runtime.own_code.process import TIME_LIMIT_S, CodeProcess
 from fedbus.agents.runtime.own_code.results import layout_of, update_in
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source
-from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.agents.tools.sites.learner import (
+    LocalTask,
+    SiteLearner,
+    SiteProblemError,
+    SiteRun,
+    SiteSetup,
+    Trained,
+    Vector,
+)
 from fedbus.agents.tools.sites.seed_secret import seeds_for
 from fedbus.agents.tools.sites.split_history import read_split
 
@@ -51,8 +59,8 @@ def check_options(setup: SiteSetup, process: CodeProcess) -> None:
         )
 
 
-class CodeLearner:
-    """A ``Learner`` that calls the site's code.
+class SiteCodeLearner:
+    """A ``SiteLearner`` that calls the site's code.
 
     Args:
         examples: the training examples and the held-out ones, unless the code reads the data.
@@ -65,7 +73,7 @@ class CodeLearner:
         run: SiteRun,
         source: Source,
         examples: tuple[DecodedDataset, DecodedDataset] | None = None,
-        graph: Learner | None = None,
+        graph: SiteLearner | None = None,
     ) -> None:
         self._setup = setup
         self._run = run

@@ -10,7 +10,7 @@ from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.tools.sites.connection import SiteGateway
 from fedbus.agents.tools.sites.data_watch import DataWatch
-from fedbus.agents.tools.sites.learner import Learner, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.learner import SiteLearner, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.study_book import StudyBook
 from fedbus.agents.tools.sites.study_request import SiteTerms
 
@@ -27,7 +27,7 @@ class SiteContext:
     only_run: str | None
     gateway: SiteGateway
     objects: ClientObjects
-    open_learner: Callable[[SiteSetup, SiteRun], Learner]
+    open_learner: Callable[[SiteSetup, SiteRun], SiteLearner]
     data: DataWatch
 
     @property

@@ -23,7 +23,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 
 
 class GraphLearner:
-    """A ``Learner`` that needs no code. ``examples`` are those for training and the held-out ones."""
+    """A ``SiteLearner`` that needs no code. ``examples`` are those for training and the held-out ones."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         training, held_out, self._halves, self._has_full_class = read_site_examples(setup, run)

@@ -24,7 +24,7 @@ _EXAMPLES_AT_ONCE = 32
 
 
 class HeadLearner(GraphLearner):
-    """A ``Learner`` that sends class sums. They depend on nothing in a task, so a second task learns nothing new."""
+    """A learner that sends class sums. They depend on nothing in a task, so a second task learns nothing new."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         if not isinstance(run.manifest, ArtifactManifest):

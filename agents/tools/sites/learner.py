@@ -142,7 +142,7 @@ class Trained(NamedTuple):
     sums: NDArray[np.int64] | None = None
 
 
-class Learner(Protocol):
+class SiteLearner(Protocol):
     """Trains and evaluates on a site's data. One thread at a time calls it, and its parameters can be read-only maps.
 
     A result depends only on the arguments, and not on earlier calls. All methods can raise ``SiteProblemError``.

@@ -7,8 +7,8 @@ import contextlib
 from fedbus.agents.runtime.own_code.app_check import check_app
 from fedbus.agents.runtime.own_code.process import CodeProcess
 from fedbus.agents.runtime.own_code.source import read_source
-from fedbus.agents.tools.sites.code_learner import CodeLearner, as_site_problem, check_options
-from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.code_learner import SiteCodeLearner, as_site_problem, check_options
+from fedbus.agents.tools.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.artifacts.code_manifest import CodeManifest
 
@@ -47,7 +47,7 @@ def check_noise(setup: SiteSetup, run: SiteRun) -> None:
         admitted_fit(setup, run)
 
 
-def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
+def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
     """Read the site's data, and return the learner that the run asks for. Raise SiteProblemError if it cannot."""
     wanted = run.started.config.code_digest
     with as_site_problem():
@@ -78,19 +78,19 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> Learner:
         return HeadLearner(setup, run)
     # The graph cannot evaluate for `load`, which may train on the examples that fedbus would hold out.
     if source and "load" in source.functions:
-        return CodeLearner(setup, run, source)
+        return SiteCodeLearner(setup, run, source)
     from fedbus.agents.tools.sites.graph_learner import GraphLearner
     from fedbus.agents.tools.sites.site_data import read_examples
 
     if source is None:
         return GraphLearner(setup, run)
     if "evaluate" in source.functions or isinstance(run.manifest, CodeManifest):
-        return CodeLearner(setup, run, source, read_examples(setup, run))
+        return SiteCodeLearner(setup, run, source, read_examples(setup, run))
     graph = GraphLearner(setup, run)
-    return CodeLearner(setup, run, source, graph.examples, graph)
+    return SiteCodeLearner(setup, run, source, graph.examples, graph)
 
 
-def participant_with(setup: SiteSetup, run: SiteRun, learner: Learner) -> Participant:
+def participant_with(setup: SiteSetup, run: SiteRun, learner: SiteLearner) -> Participant:
     """Return the site's participant for the result of ``open_learner``."""
     if adds_noise(setup, run):
         from fedbus.agents.tools.sites.private.learner import NoisyParticipant

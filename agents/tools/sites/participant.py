@@ -23,7 +23,7 @@ from fedbus.agents.runtime.own_code.results import check_update
 from fedbus.agents.runtime.pooling import score_of_sums
 from fedbus.agents.tools.sites.code_learner import as_site_problem
 from fedbus.agents.tools.sites.doubts import doubts_of
-from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteProblemError, SiteRun, SiteSetup, Vector
+from fedbus.agents.tools.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Vector
 from fedbus.agents.tools.sites.round_files import RoundFiles
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
@@ -42,7 +42,7 @@ class Measured(NamedTuple):
 class Participant:
     """A site in a run. It keeps its state in the run's folder, so a restarted site continues with the same results."""
 
-    def __init__(self, setup: SiteSetup, run: SiteRun, learner: Learner) -> None:
+    def __init__(self, setup: SiteSetup, run: SiteRun, learner: SiteLearner) -> None:
         self._setup = setup
         self.run = run
         self.learner = learner

@@ -37,7 +37,7 @@ from fedbus.agents.tools.sites.consent import PausedError
 from fedbus.agents.tools.sites.context import SiteContext
 from fedbus.agents.tools.sites.data_watch import DataWatch
 from fedbus.agents.tools.sites.followed_run import WORK, FollowedRun
-from fedbus.agents.tools.sites.learner import Learner, SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.run_feed import RunRewoundError
 from fedbus.agents.tools.sites.seed_secret import with_secret
 from fedbus.agents.tools.sites.study_book import OPEN, StudyBook, operator
@@ -149,7 +149,7 @@ async def serve_site(
     address: Address,
     setup: SiteSetup,
     folder: Path,
-    open_learner: Callable[[SiteSetup, SiteRun], Learner],
+    open_learner: Callable[[SiteSetup, SiteRun], SiteLearner],
     *,
     data: DataWatch,
     asks: bool | None = None,

@@ -24,7 +24,7 @@ from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.location import read_site
+from fedbus.agents.runtime.location import read_edge
 from fedbus.agents.runtime.run_control.data_defaults import (
     BY_USER,
     DEFAULT_EXAMPLES,
@@ -292,8 +292,8 @@ def convert_counts(settings: Settings, users: int = DEFAULT_USERS) -> dict[str, 
         WrongUsageError: the run has no users, or the count is impossible.
     """
     users = settings.get("users", users)
-    if sites := settings.get("sources", {}).get("sites"):
-        users += sum(len(read_site(Path(site)).users) for site in sites)
+    if edges := settings.get("sources", {}).get("sites"):
+        users += sum(len(read_edge(Path(edge)).users) for edge in edges)
         settings = {**settings, "users": users}
     if not users and settings.get("sites"):
         raise WrongUsageError("a run at sites cannot have `users`: each site is one user", hint="leave it out")

@@ -33,7 +33,7 @@ from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.payload import GATEWAY, OPERATOR, SITE
+from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR
 
 GATEWAY_READY_S = 60.0
 """Seconds in which the gateway must start. Importing its modules takes about one, and much longer on a busy machine."""
@@ -260,7 +260,7 @@ async def running_system(
     agreed: InstanceInfo | None = None,
     metrics_port: int | None = None,
     cluster: int = 1,
-    sites_port: int | None = None,
+    edges_port: int | None = None,
     aggregators: int = 1,
     agents: Sequence[str] = AGENTS,
 ) -> AsyncIterator[System]:
@@ -277,7 +277,7 @@ async def running_system(
         metrics_port: see ``System``.
         cluster: number of brokers. Each stores every stream, unless ``FEDBUS_REPLICAS`` sets another number of copies.
             The first broker uses ``nats_port``, and the others use the ports after it.
-        sites_port: port on ``host`` where brokers of edge sites may connect to the first broker. The other brokers of a
+        edges_port: port on ``host`` where brokers of edge sites may connect to the first broker. The other brokers of a
             cluster use the ports after it. Without it, no edge site can connect.
         aggregators: number of aggregators, which split the work of large rounds.
         agents: the agents to start. Without the gateway, the caller runs one itself.
@@ -300,10 +300,10 @@ async def running_system(
     join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or (agreed and agreed.join_token)
     join_token = join_token or secrets.token_urlsafe(16)
     passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
-    sites = None if sites_port is None else (host, sites_port)
+    edges = None if edges_port is None else (host, edges_port)
     async with (
         launcher() as children,
-        _running_brokers(store / "nats", nats_port, passwords, cluster, sites) as nats_url,
+        _running_brokers(store / "nats", nats_port, passwords, cluster, edges) as nats_url,
     ):
         environment = gateway_environment(store, host, gateway_port)
         if metrics_port:
@@ -320,7 +320,7 @@ async def running_system(
             if is_traced:
                 argv = (*OWN, "fedbus.agents.tools.cli", "export", "--to", "otel")
                 processes.start(Command("traces", argv, logs / "traces.log", connection.env(OPERATOR)))
-            system.connection = system.connection.model_copy(update={"hub": _hub_addresses(connection, sites, cluster)})
+            system.connection = system.connection.model_copy(update={"hub": _hub_addresses(connection, edges, cluster)})
             if GATEWAY not in agents:
                 yield system
                 return
@@ -329,17 +329,17 @@ async def running_system(
                 yield system
 
 
-def _hub_addresses(connection: InstanceInfo, sites: tuple[str, int] | None, cluster: int) -> str:
-    """Return the URLs, with login, to which the brokers of edge sites connect. Return an empty string without sites."""
-    if sites is None:
+def _hub_addresses(connection: InstanceInfo, edges: tuple[str, int] | None, cluster: int) -> str:
+    """Return the URLs, with login, to which the brokers of edge sites connect. Return an empty string without edges."""
+    if edges is None:
         return ""
-    host = socket.gethostname() if sites[0] in ("0.0.0.0", "::") else sites[0]
-    return ",".join(hub_url(host, sites[1] + index, connection.passwords[SITE]) for index in range(cluster))
+    host = socket.gethostname() if edges[0] in ("0.0.0.0", "::") else edges[0]
+    return ",".join(hub_url(host, edges[1] + index, connection.passwords[EDGE]) for index in range(cluster))
 
 
 @contextlib.asynccontextmanager
 async def _running_brokers(
-    store: Path, port: int, passwords: Mapping[str, str], cluster: int, sites: tuple[str, int] | None
+    store: Path, port: int, passwords: Mapping[str, str], cluster: int, edges: tuple[str, int] | None
 ) -> AsyncIterator[str]:
     """Run one broker or a cluster, restart brokers that exit, and yield their URLs for agents and commands."""
     async with contextlib.AsyncExitStack() as stack:
@@ -347,8 +347,8 @@ async def _running_brokers(
         for index, member in enumerate(choose_members(cluster)):
             ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
             broker_port = port and port + index
-            sites_address = sites and (sites[0], sites[1] + index)
-            running = keep_broker(store_of(store, member), broker_port, passwords, ready, member, sites=sites_address)
+            edges_address = edges and (edges[0], edges[1] + index)
+            running = keep_broker(store_of(store, member), broker_port, passwords, ready, member, edges=edges_address)
             await stack.enter_async_context(background(running))
             urls.append((await ready).url)
         yield ",".join(urls)
@@ -361,7 +361,7 @@ async def keep_broker(
     ready: asyncio.Future[EmbeddedServer],
     member: Member | None = None,
     *,
-    sites: tuple[str, int] | None = None,
+    edges: tuple[str, int] | None = None,
     hubs: Sequence[str] = (),
 ) -> None:
     """Run a broker, and restart it on the same port when it exits.
@@ -373,7 +373,7 @@ async def keep_broker(
         ready: gets the broker when it has started for the first time. If this first start fails, ``ready`` gets the
             error, and the function returns.
         member: the broker's settings in a cluster.
-        sites: address and port where brokers of edge sites may connect.
+        edges: address and port where brokers of edge sites may connect.
         hubs: URLs of the hub's brokers, if this broker belongs to an edge site.
 
     Raises:
@@ -382,7 +382,7 @@ async def keep_broker(
     while True:
         try:
             async with embedded_server(
-                store, port=port, passwords=passwords, member=member, sites=sites, hubs=hubs
+                store, port=port, passwords=passwords, member=member, edges=edges, hubs=hubs
             ) as server:
                 port = server.port
                 if not ready.done():

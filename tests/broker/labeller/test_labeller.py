@@ -21,9 +21,9 @@ from fedbus.agents.labeller.label_file import write_label_file
 from fedbus.agents.labeller.service import serve
 from fedbus.agents.runtime import process
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.run_control.edge_setup import make_edge
 from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, start_run
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
-from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
@@ -87,9 +87,9 @@ async def test_a_run_fails_with_the_reason_if_its_site_has_lost_examples(
     bus: Bus, unique_run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     site = f"site{unique_run[-8:]}"
-    labelled = make_site(site, load_dataset(DEFAULT_USERS_DATA), [[0, 1], [2]], tmp_path)
+    labelled = make_edge(site, load_dataset(DEFAULT_USERS_DATA), [[0, 1], [2]], tmp_path)
     monkeypatch.setenv("FEDBUS_SITE_FOLDER", str(tmp_path))
-    sources = RunSources(sites=(tmp_path,))
+    sources = RunSources(edges=(tmp_path,))
     async with background(serve(bus, asyncio.Event())):
         await start_run(bus, unique_run, labelling(3, 2), sources)
         # The third user belongs to the hub, whose labeller does not run here.

@@ -18,7 +18,7 @@ from fedbus.agents.runtime import process as shell
 from fedbus.agents.tools.cli.nats_config import CONFIG, write_logins
 from fedbus.agents.tools.system import AGENTS, processes
 from fedbus.bus.broker.server import STOP_S, find_nats_server
-from fedbus.bus.schemas.payload import SITE
+from fedbus.bus.schemas.payload import EDGE
 
 ROOT = Path(__file__).parents[3]
 COMPOSE: dict[str, Any] = yaml.safe_load((ROOT / "compose.yaml").read_text())
@@ -149,7 +149,7 @@ def test_compose_reads_the_logins_that_nats_config_writes(tmp_path: Path) -> Non
     read = [Path(file if isinstance(file, str) else file[0]["path"]).name for file in files]
     read += [Path(entry["source"]).name for entry in SERVICES["nats"]["volumes"] if LOGINS in str(entry)]
     # Edge sites run on other machines.
-    assert set(read) == {file.name for file in tmp_path.iterdir()} - {f"{SITE}.env"}
+    assert set(read) == {file.name for file in tmp_path.iterdir()} - {f"{EDGE}.env"}
 
 
 def test_nats_server_accepts_the_config_with_the_logins(tmp_path: Path) -> None:

@@ -88,7 +88,7 @@ def replay_run(
         "aggregator": AggregatorReplay(started, objects, has_updates=has_updates).check,
         "evaluator": EvaluatorReplay(started, dataset, objects, held_out).check,
     }
-    if started.config.real_users:
+    if started.config.sites:
         pooling = PoolingReplay(started, dataset.classes, MemoryObjects(dict(objects)))
         checks["evaluator"] = lambda stored, outcome: without_waiting(pooling.check(stored, outcome))
     outcome = Replay(started.run, first_round=first_kept_round(started, events))

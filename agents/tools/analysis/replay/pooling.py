@@ -67,7 +67,7 @@ class PoolingReplay:
 
     async def _answer(self, data: UserEvaluated) -> UserEvaluated | str:
         config, score, examples = self._started.config, None, 0
-        if data.user not in config.real_users:
+        if data.user not in config.sites:
             return "nothing: the run has no such user"
         if data.sums is not None:
             try:
@@ -83,7 +83,7 @@ class PoolingReplay:
 
     async def _pooled(self, number: int) -> Pooled:
         of_base, answers = (list(self._answers[each].values()) for each in (0, number))
-        if min(len(of_base), len(answers)) < len(self._started.config.real_users):
+        if min(len(of_base), len(answers)) < len(self._started.config.sites):
             return "nothing: the answer of a user is missing"
         sums = {data.sums.sha256: await self._objects.get(data.sums) for data in (*of_base, *answers) if data.sums}
         return await pooled_evaluation(MemoryObjects(sums), self._started, self._classes, of_base, answers)

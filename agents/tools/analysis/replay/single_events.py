@@ -97,7 +97,7 @@ class LabellerReplay:
             outcome.compare(stored.sequence, "labeller", f"{what} ({field})", recorded, replayed)
 
     def _labels(self, data: ImagesLabelled) -> UserLabels:
-        if self._started.config.labelling.provider != "truth" or self._truth is None or data.shard.site:
+        if self._started.config.labelling.provider != "truth" or self._truth is None or data.shard.edge:
             return settle(reconstruct_answers(data, self._dataset.classes), self._matcher)
         if self._labeller is None:
             self._labeller = SimulatedLabeller(

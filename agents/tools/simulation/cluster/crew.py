@@ -19,7 +19,14 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.simulation.cluster.connection import Cluster
 from fedbus.agents.tools.simulation.cluster.parcels import Parcels, pickled
-from fedbus.agents.tools.simulation.learner import Learner, RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.agents.tools.simulation.learner import (
+    RoundEnd,
+    RoundInputs,
+    Scores,
+    SimulatedLearner,
+    TrainedUpdate,
+    Vector,
+)
 from fedbus.agents.tools.simulation.partial_sums import train_and_sum
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.agents.tools.simulation.workers import JOB_BYTES, shrinking_parts
@@ -39,7 +46,9 @@ class ClusterCrew:
         opened: returns the learner on a worker. ``parcels`` has the files that it needs.
     """
 
-    def __init__(self, cluster: Cluster, opened: Callable[[], Learner], parcels: Parcels, device: str | None) -> None:
+    def __init__(
+        self, cluster: Cluster, opened: Callable[[], SimulatedLearner], parcels: Parcels, device: str | None
+    ) -> None:
         self._cluster, self._parcels, self._device = cluster, parcels, device
         self._learner = parcels.add({"learner": pickled(opened, "the training function")}) / "learner"
         self.engine, self._at_once, self._user_s = "", 0, SHORTEST_S
@@ -80,7 +89,7 @@ class ClusterCrew:
         own = CpuSeconds(total=time.process_time() - self._cpu_before_s)
         return TimeShares.of(time.monotonic() - self._began_at, self._cluster.places, [own, *self._spent])
 
-    def _submit(self, work: Callable[[Learner], object]) -> Future[Any]:
+    def _submit(self, work: Callable[[SimulatedLearner], object]) -> Future[Any]:
         job = pickle.dumps(partial(_work, self._learner, work), pickle.HIGHEST_PROTOCOL)
         return self._cluster.submit(job, self._parcels, self._device)
 
@@ -91,16 +100,16 @@ class ClusterCrew:
 
 
 @cache
-def _open(path: Path) -> Learner:
-    learner: Learner = pickle.loads(path.read_bytes())()
+def _open(path: Path) -> SimulatedLearner:
+    learner: SimulatedLearner = pickle.loads(path.read_bytes())()
     return learner
 
 
-def _about(learner: Learner, spec: TaskSpec) -> tuple[str, int]:
+def _about(learner: SimulatedLearner, spec: TaskSpec) -> tuple[str, int]:
     return learner.engine, learner.at_once(spec)
 
 
-def _work(path: Path, work: Callable[[Learner], object], report: object) -> tuple[object, CpuSeconds]:
+def _work(path: Path, work: Callable[[SimulatedLearner], object], report: object) -> tuple[object, CpuSeconds]:
     learner = _open(path)
     learner.arithmetic.seconds, learner.child_seconds, began = 0.0, 0.0, time.process_time()
     result, seconds = work(learner), time.process_time() - began

@@ -51,7 +51,7 @@ def checked_model(parameters: Vector, name: FitName, study: Study) -> TableModel
 
 
 class FitLearner:
-    """A ``Learner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers."""
+    """A ``SiteLearner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun, name: FitName) -> None:
         if run.dataset.table is None or not isinstance(run.manifest, FitManifest):

@@ -40,7 +40,7 @@ log = logging.getLogger(__name__)
 
 
 class NoisyLearner:
-    """A ``Learner`` that adds noise. A site without a budget gets one for this run, and keeps its rules."""
+    """A ``SiteLearner`` that adds noise. A site without a budget gets one for this run, and keeps its rules."""
 
     sizes = None, None
 

@@ -9,10 +9,10 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.schemas.run_dataset import SiteName
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.location import SITE_FILE, TRUTH_FILE, Location, SiteUnknownError, read_site
+from fedbus.agents.runtime.location import EDGE_FILE, TRUTH_FILE, EdgeUnknownError, Location, read_edge
+from fedbus.agents.runtime.run_control.edge_setup import make_edge
 from fedbus.agents.runtime.run_control.run_setup import DataMismatchError
 from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
-from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.bus.broker.leaf import HubAddressError, hub_url, hub_urls
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
@@ -24,17 +24,17 @@ OWNED = [[3, 1], [2]]
 
 
 def test_a_site_reads_back_and_its_file_for_the_hub_has_no_labels(tmp_path: Path) -> None:
-    site_users = make_site("lyon", load_dataset(DEFAULT_USERS_DATA), OWNED, tmp_path)
-    assert read_site(tmp_path) == read_site(tmp_path / SITE_FILE) == site_users
-    assert [user.user for user in site_users.users] == ["lyon-000", "lyon-001"]
-    assert {user.shard.site for user in site_users.users} == {"lyon"}
+    edge_users = make_edge("lyon", load_dataset(DEFAULT_USERS_DATA), OWNED, tmp_path)
+    assert read_edge(tmp_path) == read_edge(tmp_path / EDGE_FILE) == edge_users
+    assert [user.user for user in edge_users.users] == ["lyon-000", "lyon-001"]
+    assert {user.shard.edge for user in edge_users.users} == {"lyon"}
     assert "lyon-000" in (tmp_path / TRUTH_FILE).read_text()
-    assert set(site_users.model_dump()) == {"site", "form", "classes", "users", "scaling", "examples"}
+    assert set(edge_users.model_dump()) == {"site", "form", "classes", "users", "scaling", "examples"}
 
 
 async def test_a_site_reads_its_examples_whole_and_in_parts(tmp_path: Path, bus: Bus) -> None:
     sample = load_dataset(DEFAULT_USERS_DATA)
-    shard = make_site("lyon", sample, OWNED, tmp_path).users[0].shard
+    shard = make_edge("lyon", sample, OWNED, tmp_path).users[0].shard
     location = Location("lyon", tmp_path)
     whole = await location.examples(bus, shard)
     assert (decode_examples(whole)[0] == sample.images[OWNED[0]]).all()
@@ -55,29 +55,29 @@ async def test_a_site_reads_its_examples_whole_and_in_parts(tmp_path: Path, bus:
 def test_a_run_accepts_only_sites_that_fit_its_users_and_model(tmp_path: Path) -> None:
     sample = load_dataset(DEFAULT_USERS_DATA)
     for name in ("lyon", "user"):
-        make_site(name, sample, OWNED, tmp_path / name)
-    site_users = make_site("small", sample, OWNED, tmp_path / "small").model_copy(update={"form": "images of 8x8x1"})
-    (tmp_path / "small" / SITE_FILE).write_text(site_users.model_dump_json())
+        make_edge(name, sample, OWNED, tmp_path / name)
+    edge_users = make_edge("small", sample, OWNED, tmp_path / "small").model_copy(update={"form": "images of 8x8x1"})
+    (tmp_path / "small" / EDGE_FILE).write_text(edge_users.model_dump_json())
     lyon, user, small = (tmp_path / name for name in ("lyon", "user", "small"))
-    read = read_sources(config(users=3), RunSources(sites=(lyon,)))
-    assert (len(read.owned), [user.user for user in read.at_sites]) == (1, ["lyon-000", "lyon-001"])
-    assert read_sources(config(users=2), RunSources(sites=(lyon,))).owned == []
+    read = read_sources(config(users=3), RunSources(edges=(lyon,)))
+    assert (len(read.owned), [user.user for user in read.at_edges]) == (1, ["lyon-000", "lyon-001"])
+    assert read_sources(config(users=2), RunSources(edges=(lyon,))).owned == []
     for users, sites, why in (
         (1, (lyon,), "the run has 1 users, but its sites have 2"),
-        (4, (lyon, tmp_path / "lyon" / SITE_FILE), "user lyon-000 of .* is already in the run"),
+        (4, (lyon, tmp_path / "lyon" / EDGE_FILE), "user lyon-000 of .* is already in the run"),
         (3, (user,), "user user-000 of .* is already in the run"),
         (2, (small,), "the model takes images of 28x28x1"),
     ):
         with pytest.raises(DataMismatchError, match=why):
-            read_sources(config(users=users), RunSources(sites=sites))
+            read_sources(config(users=users), RunSources(edges=sites))
 
 
 @pytest.mark.parametrize("content", [None, "{}", '{"site": "lyon"}'])
 def test_a_folder_without_a_valid_site_file_is_refused(tmp_path: Path, content: str | None) -> None:
     if content is not None:
-        (tmp_path / SITE_FILE).write_text(content)
-    with pytest.raises(SiteUnknownError, match=SITE_FILE) as raised:
-        read_site(tmp_path)
+        (tmp_path / EDGE_FILE).write_text(content)
+    with pytest.raises(EdgeUnknownError, match=EDGE_FILE) as raised:
+        read_edge(tmp_path)
     assert "fedbus site prepare" in raised.value.hint
 
 

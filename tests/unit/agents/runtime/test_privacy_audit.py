@@ -162,8 +162,8 @@ async def test_an_update_from_own_examples_is_neither_attacked_nor_added():
 async def test_a_user_of_an_edge_site_is_neither_attacked_nor_added():
     dataset = await read_document(plain(), (await find_run(plain(), "leak")).dataset, RunDataset)
     first, *others = dataset.users
-    at_site = first.model_copy(update={"shard": first.shard.model_copy(update={"bucket": bucket_of("clinic")})})
-    ref = await put_document(plain().objects, dataset.model_copy(update={"users": (at_site, *others)}))
+    at_edge = first.model_copy(update={"shard": first.shard.model_copy(update={"bucket": bucket_of("clinic")})})
+    ref = await put_document(plain().objects, dataset.model_copy(update={"users": (at_edge, *others)}))
     bus = changed(plain(), RunStarted, dataset=ref)
     with pytest.raises(AuditRefusedError, match="user of an edge site"):
         await audited(bus, first.user)

@@ -16,12 +16,12 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.spelling import as_options
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.driver import without_waiting
-from fedbus.agents.runtime.location import SEEN_BY_SITES, SITE_FILE
+from fedbus.agents.runtime.location import EDGE_FILE, SEEN_BY_EDGES
+from fedbus.agents.runtime.run_control.edge_setup import make_edge
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.run_file import objects_of, resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.runtime.run_control.site_setup import make_site
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.dashboard.settings_form import read_form
@@ -62,8 +62,8 @@ def own(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def site(own: Path, tmp_path: Path) -> str:
-    make_site("lyon", load_dataset(own), [range(10), range(10, 20)], tmp_path)
-    return str(tmp_path / SITE_FILE)
+    make_edge("lyon", load_dataset(own), [range(10), range(10, 20)], tmp_path)
+    return str(tmp_path / EDGE_FILE)
 
 
 @pytest.mark.parametrize(
@@ -123,14 +123,14 @@ def test_a_run_with_sites_has_no_wrong_labels_and_names_what_comes_from_the_samp
     assert unused.startswith("Site lyon uses 20 of its 30 examples")
     assert [line.startswith("The bundled sample adds 3 users") for line in added] == [True] * (users > 2)
     assert "evaluated on the bundled sample" in evaluated
-    assert seen == SEEN_BY_SITES
+    assert seen == SEEN_BY_EDGES
 
 
 def test_the_file_of_an_earlier_site_works(own: Path, site: str) -> None:
     content = json.loads(Path(site).read_text())
     del content["examples"], content["unused"]
     Path(site).write_text(json.dumps(content))
-    assert said(users=2, sources={"sites": [site], "held_out": own}) == [SEEN_BY_SITES]
+    assert said(users=2, sources={"sites": [site], "held_out": own}) == [SEEN_BY_EDGES]
 
 
 async def test_stored_data_get_no_wrong_labels_unless_an_earlier_run_had_them(site: str) -> None:
@@ -140,12 +140,12 @@ async def test_stored_data_get_no_wrong_labels_unless_an_earlier_run_had_them(si
         file = resolve_settings({"users": 2, "labelling": {"error_rate": 0.1}, "sources": sources}, Path())
         return await start_run(bus, run, file.config, file.sources)
 
-    at_site = await start("site", sites=[site])
+    at_edge = await start("site", sites=[site])
     assert (
-        resolve_settings({"users": 2, "objects": objects_of(at_site).model_dump()}, Path()).config.labelling.error_rate
+        resolve_settings({"users": 2, "objects": objects_of(at_edge).model_dump()}, Path()).config.labelling.error_rate
         == 0
     )
-    for started, expected in ((at_site, [SEEN_BY_SITES, NOISE]), (await start("sample"), [])):
+    for started, expected in ((at_edge, [SEEN_BY_EDGES, NOISE]), (await start("sample"), [])):
         file = (await successor_of(bus, started, 0, {})).file
         assert [notice.text for notice in await start_notices(file, bus.objects)] == expected
 

@@ -141,7 +141,7 @@ async def test_edge_sites_are_refused_in_files_and_in_stored_datasets() -> None:
     users = tuple(UserShard(user=name, shard=model.model_copy(update={"bucket": bucket_of("clinic")})) for name in "ab")
     dataset = await put_document(bus.objects, RunDataset(classes=("x", "y"), users=users, held_out=model))
     stored = RunObjects(dataset=dataset.name, artifacts=model.name, base_model=model.name)
-    for sources in (stored, RunSources(sites=(Path("site.json"),))):
+    for sources in (stored, RunSources(edges=(Path("site.json"),))):
         with pytest.raises(ProtectionConflictError, match="edge sites send the labels"):
             await start_notices(PreparedRun(run, sources), bus.objects)
         with pytest.raises(ProtectionConflictError, match="edge sites send the labels"):

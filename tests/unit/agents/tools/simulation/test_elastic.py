@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import numpy as np
 import pytest
 
-from fedbus.agents.tools.simulation.learner import Learner, RoundInputs
+from fedbus.agents.tools.simulation.learner import RoundInputs, SimulatedLearner
 from fedbus.agents.tools.simulation.processes import Mailbox
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.agents.tools.simulation.workers import Elastic, WorkerFailedError, shrinking_parts
@@ -21,7 +21,7 @@ class Task:
     user: str
 
 
-class PairLearner(Learner):
+class PairLearner(SimulatedLearner):
     """Trains two users in each call. The update of a user names both."""
 
     engine = scores = None

@@ -270,7 +270,7 @@ def test_too_many_users_with_examples_are_refused_at_once():
 
 def test_edge_sites_are_refused(tmp_path):
     with pytest.raises(SimulationRefusedError, match="edge sites"):
-        simulate("trial", small(), replace(sources(), sites=(tmp_path / "site.json",)), SimulationOptions())
+        simulate("trial", small(), replace(sources(), edges=(tmp_path / "site.json",)), SimulationOptions())
 
 
 def test_a_program_with_an_event_loop_can_simulate():

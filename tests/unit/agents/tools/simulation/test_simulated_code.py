@@ -7,7 +7,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.runtime.own_code.source import read_source, with_imports
-from fedbus.agents.tools.simulation.code_learner import CodeLearner
+from fedbus.agents.tools.simulation.code_learner import SimulatedCodeLearner
 from fedbus.bus.errors import FedbusError
 from fedbus.events import ModelEvaluated
 from tests.simulated_code import LOADING, loading, models, softmax
@@ -47,7 +47,7 @@ def test_evaluations_get_state_and_round_and_pool_the_metrics_of_the_training_as
     runs = [fedbus.simulate(code=code, rounds=2, updates=True, sites=sites, skip_alone=True)]
     runs += [fedbus.simulate(code=code, rounds=2, updates=True, data=tmp_path / "data", workers=1)]
     monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
-    monkeypatch.setattr(CodeLearner, "start_s", -10.0)
+    monkeypatch.setattr(SimulatedCodeLearner, "start_s", -10.0)
     runs += [fedbus.simulate(code=code, rounds=2, updates=True, data=tmp_path / "data", workers=2)]
 
     at_sites, *simulated = ([it.data for it in run.events() if isinstance(it.data, ModelEvaluated)] for run in runs)
@@ -70,7 +70,7 @@ def test_own_model_learns_and_workers_change_no_bit(tmp_path, monkeypatch):
     assert alone.table("rounds")["accuracy"].tolist()[-1] > 0.4
     assert not alone.replay().differences
     monkeypatch.setattr("fedbus.agents.tools.simulation.workers.ALONE_S", 0.0)
-    monkeypatch.setattr(CodeLearner, "start_s", -10.0)
+    monkeypatch.setattr(SimulatedCodeLearner, "start_s", -10.0)
     assert models(fedbus.simulate(**settings, workers=2)) == models(alone)
 
 
@@ -148,14 +148,14 @@ def test_mistakes_are_named(tmp_path, change, settings, message):
 def test_a_failed_evaluation_does_not_hide_behind_the_next_job(tmp_path, monkeypatch):
     settings = loading(tmp_path)
     (tmp_path / "loading.py").write_text(LOADING.replace('return {"loss"', "return {absent"))
-    train = CodeLearner.train
+    train = SimulatedCodeLearner.train
 
     def after_an_evaluation(self, tasks, shared):
         with pytest.raises(FedbusError, match="NameError"):
             self.scores(shared.base)
         return train(self, tasks, shared)
 
-    monkeypatch.setattr(CodeLearner, "train", after_an_evaluation)
+    monkeypatch.setattr(SimulatedCodeLearner, "train", after_an_evaluation)
     with pytest.raises(FedbusError, match=r"(?s)evaluate failed.*NameError"):
         fedbus.simulate(**settings, workers=1)
 

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.schemas.run_dataset import SiteUsers, UserShard
+from fedbus.agents.core.schemas.run_dataset import EdgeUsers, UserShard
 from fedbus.agents.runtime.bundled_files import is_sample
-from fedbus.agents.runtime.location import SITE_FILE, TRUTH_FILE, site_ref
+from fedbus.agents.runtime.location import EDGE_FILE, TRUTH_FILE, edge_ref
 from fedbus.agents.runtime.run_control.run_sources import user_name
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.values import Ref
@@ -22,10 +22,10 @@ from fedbus.data.dataset import UNLABELLED, Dataset
 from fedbus.data.user_dataset import encode_examples
 
 
-def make_site(site: str, dataset: Dataset, owned: Sequence[Sequence[int]], folder: Path) -> SiteUsers:
+def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folder: Path) -> EdgeUsers:
     """Write each user's examples, ``site.json`` for the hub, and the labels if all examples have one.
 
-    Of these files, only ``site.json`` leaves the site. A later call for the same folder replaces ``site.json`` and the
+    Of these files, only ``site.json`` leaves the edge. A later call for the same folder replaces ``site.json`` and the
     labels. It keeps the files with examples, because runs may still need them.
 
     Args:
@@ -34,21 +34,21 @@ def make_site(site: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
     Raises:
         OutputTakenError: the folder has a ``site.json`` or ``truth.json`` that fedbus did not write.
     """
-    check_output(folder / SITE_FILE, r'\{\s*"site":')
+    check_output(folder / EDGE_FILE, r'\{\s*"site":')
     check_output(folder / TRUTH_FILE, r'\{"[^"]*": \[[-\d]')
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     users, truth, labels = [], {}, dataset.labels
     for number, indices in enumerate(owned):
-        user = user_name(number, len(owned), prefix=site)
+        user = user_name(number, len(owned), prefix=edge)
         chosen = np.asarray(indices)
-        users.append(UserShard(user=user, shard=_write(site, encode_examples(dataset.examples[chosen]), folder)))
+        users.append(UserShard(user=user, shard=_write(edge, encode_examples(dataset.examples[chosen]), folder)))
         truth[user] = labels[chosen].tolist()
     (folder / TRUTH_FILE).unlink(missing_ok=True)
     if not any(UNLABELLED in own for own in truth.values()):
         write_atomically(folder / TRUTH_FILE, json.dumps(truth).encode())
     used = sum(map(len, owned))
-    site_users = SiteUsers(
-        site=site,
+    edge_users = EdgeUsers(
+        site=edge,
         form=str(dataset.manifest.form),
         classes=tuple(dataset.classes),
         users=tuple(users),
@@ -57,11 +57,11 @@ def make_site(site: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
         examples=used,
         unused=0 if is_sample(dataset.directory) else len(dataset) - used,
     )
-    write_atomically(folder / SITE_FILE, site_users.model_dump_json(indent=1).encode())
-    return site_users
+    write_atomically(folder / EDGE_FILE, edge_users.model_dump_json(indent=1).encode())
+    return edge_users
 
 
-def _write(site: str, shard: bytes, folder: Path) -> Ref:
-    ref = site_ref(site, hashlib.sha256(shard).hexdigest(), len(shard))
+def _write(edge: str, shard: bytes, folder: Path) -> Ref:
+    ref = edge_ref(edge, hashlib.sha256(shard).hexdigest(), len(shard))
     write_atomically(folder / ref.name, shard)
     return ref

@@ -1,6 +1,6 @@
 """Run an edge site on this machine: a broker connected to the hub's broker, a labeller and a gateway.
 
-The hub is the main fedbus instance, which plans the rounds and aggregates the updates of all sites. The examples of the
+The hub is the main fedbus instance, which plans the rounds and aggregates the updates of all edges. The examples of the
 site's users stay on this machine.
 """
 
@@ -14,7 +14,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.runtime.location import read_site
+from fedbus.agents.runtime.location import read_edge
 from fedbus.agents.runtime.settings import SiteSettings, check_environment, variable
 from fedbus.agents.tools.system.local_system import System, gateway_environment, keep_broker
 from fedbus.agents.tools.system.processes import supervisor
@@ -24,16 +24,16 @@ from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.logs import ThrottledLog
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.payload import SITE
+from fedbus.bus.schemas.payload import EDGE
 
 AGENTS = ("labeller", "gateway")
-"""The agents of a site. The others run only at the hub."""
+"""The agents of an edge. The others run only at the hub."""
 HUB_TIMEOUT_S = 3.0
 """Seconds to wait for the hub before the next attempt, and before the first log line about it."""
 
 
 @contextlib.asynccontextmanager
-async def running_site(
+async def running_edge(
     folder: Path,
     hub: str,
     store: Path,
@@ -44,10 +44,10 @@ async def running_site(
     agreed: InstanceInfo | None = None,
     say: Callable[[str], object],
 ) -> AsyncIterator[System]:
-    """Run the site until the block ends. Wait for the hub first.
+    """Run the edge until the block ends. Wait for the hub first.
 
     Args:
-        folder: the site's folder with its examples, from ``fedbus site prepare``.
+        folder: the edge's folder with its examples, from ``fedbus site prepare``.
         hub: addresses of the hub's brokers, with their login.
         store: folder for everything that must survive a restart.
         logs: folder for the logs of the processes.
@@ -59,22 +59,22 @@ async def running_site(
 
     Raises:
         SettingsError: an environment variable has an invalid value.
-        SiteUnknownError: the folder has no valid ``site.json``.
+        EdgeUnknownError: the folder has no valid ``site.json``.
         HubAddressError: ``hub`` is malformed or lacks the login.
         StoreLockedError: another instance of fedbus uses the store.
         PortTakenError: another process listens on the gateway's port.
         HostUnusableError: ``host`` is not an address of this machine, and ``gateway_port`` is not 0.
-        ServerStartError: the site's broker cannot start.
+        ServerStartError: the edge's broker cannot start.
         GatewayNotReadyError: the gateway did not start in time.
         ProcessFailedError: the labeller or the gateway exits soon after every start.
     """
     check_environment()
-    read_site(folder)
+    read_edge(folder)
     hubs = hub_urls(hub)
     store.mkdir(parents=True, exist_ok=True)
-    # These are logins of the site's own broker. Only that broker's config has the login at the hub.
+    # These are logins of the edge's own broker. Only that broker's config has the login at the hub.
     passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
-    # FEDBUS_GATEWAY_JOIN_TOKEN is ignored here. It may be the hub's token, which must not open the site's examples.
+    # FEDBUS_GATEWAY_JOIN_TOKEN is ignored here. It may be the hub's token, which must not open the edge's examples.
     join_token = (agreed and agreed.join_token) or secrets.token_urlsafe(16)
     ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
     async with background(keep_broker(store / "link", 0, passwords, ready, hubs=hubs)):
@@ -85,7 +85,7 @@ async def running_site(
         }
         await _wait_for_hub(connection, hubs, say)
         async with supervisor() as processes:
-            system = System(connection, processes, store, logs, environment, role=SITE)
+            system = System(connection, processes, store, logs, environment, role=EDGE)
             for name in AGENTS:
                 processes.start(system.agent(name))
             await system.find_gateway()
@@ -93,12 +93,12 @@ async def running_site(
 
 
 async def _wait_for_hub(connection: InstanceInfo, hubs: list[str], say: Callable[[str], object]) -> None:
-    """Wait until the hub's streams can be reached through the site's own broker."""
+    """Wait until the hub's streams can be reached through the edge's own broker."""
     throttled_log, urls = ThrottledLog(say), [urlsplit(hub) for hub in hubs]
     addresses = ", ".join(f"{url.hostname}:{url.port}" for url in urls)
     while True:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(HUB_TIMEOUT_S), Bus.connect(connection.settings(SITE), name="site"):
+            async with asyncio.timeout(HUB_TIMEOUT_S), Bus.connect(connection.settings(EDGE), name="site"):
                 return
         throttled_log.waits(
             f"the hub at {addresses} does not answer, or rejects this login; retrying "
