@@ -1,9 +1,14 @@
-"""Find the invited sites, and ask the gateways which of them are connected."""
+"""Look up the invited sites: their names, and whether they are connected.
+
+A site is an institution that trains on its own data. Its invitation is a token, which can expire or be revoked.
+Gateways report their connected sites every few seconds.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Protocol, runtime_checkable
 
@@ -29,7 +34,7 @@ class SiteDirectory(Protocol):
 async def _invitations(bus: Bus | SiteDirectory) -> dict[str, SiteState]:
     """Return the invited sites by name, without waiting for the gateways. So a connected one may count as away."""
     if isinstance(bus, SiteDirectory):
-        return {each.site: each for each in await bus.site_states()}
+        return {state.site: state for state in await bus.site_states()}
     records, now = await bus.tokens.all(), datetime.now(UTC)
     expired = expired_sites(records, now)
     return {
@@ -45,10 +50,16 @@ async def site_states(bus: Bus | SiteDirectory) -> list[SiteState]:
     states = await _invitations(bus)
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(LISTEN_S), bus.subscribe_live(SitesSeen) as reports:
-            while away := {site for site, each in states.items() if each.state == "away"}:
-                seen = (await anext(reports)).sites
-                states |= {it.site: it for it in seen if it.site in away and _is_known(it)}
+            while away := _away_sites(states):
+                report = await anext(reports)
+                for state in report.sites:
+                    if state.site in away and _is_known(state):
+                        states[state.site] = state
     return list(states.values())
+
+
+def _away_sites(states: Mapping[str, SiteState]) -> set[str]:
+    return {site for site, state in states.items() if state.state == "away"}
 
 
 def _is_known(state: SiteState) -> bool:
@@ -64,18 +75,43 @@ async def with_invited(bus: Bus | SiteDirectory, settings: Settings) -> dict[str
     """
     if not (given := settings.get("sites")):
         return dict(settings)
+    sites = list(await invited_names(bus, given))
+    return {"users": len(sites), **settings, "sites": sites}
+
+
+async def invited_names(bus: Bus | SiteDirectory, written: object) -> tuple[str, ...]:
+    """Return the sorted names of the sites that a requester has chosen.
+
+    Args:
+        written: a text or a list of texts. Each is ``all``, or names with commas between them.
+
+    Raises:
+        WrongUsageError: a site has no valid invitation, or there is no site.
+    """
     invited = await _invitations(bus)
-    valid = [site for site, each in invited.items() if each.state != "revoked"]
-    entries = given if isinstance(given, list | tuple | set) else [given]
+    valid = [site for site, state in invited.items() if state.state != "revoked"]
+    entries = written if isinstance(written, list | tuple | set) else [written]
     names = {name.strip() for entry in entries for name in str(entry).split(",")} - {""}
-    sites = sorted(names - {"all"} | set(valid if "all" in names else ()))
-    hint = f"choose `sites` among {', '.join(valid)}, or " * bool(valid) + "invite one: fedbus site invite NAME"
-    for site in (site for site in sites if site not in valid):
+    if "all" in names:
+        names.remove("all")
+        names.update(valid)
+
+    hint = "invite one: fedbus site invite NAME"
+    if valid:
+        hint = f"choose `sites` among {', '.join(valid)}, or {hint}"
+    if not names:
+        raise WrongUsageError("the run has no site", hint=hint)
+    if refused := names.difference(valid):
+        site = min(refused)
         if site.endswith(".json") or "/" in site:
             hint = "`sites` takes names; the file of an edge site belongs to `sources.sites`"
-        if site in invited and invited[site].expired:
-            raise WrongUsageError(f"the invitation of the site {site!r} has expired", hint=hint)
-        raise WrongUsageError(f"the site {site!r} is {'revoked' if site in invited else 'not invited'}", hint=hint)
-    if not sites:
-        raise WrongUsageError("the run has no site", hint=hint)
-    return {"users": len(sites), **settings, "sites": sites}
+        raise WrongUsageError(_why_refused(site, invited.get(site)), hint=hint)
+    return tuple(sorted(names))
+
+
+def _why_refused(site: str, invitation: SiteState | None) -> str:
+    if invitation is None:
+        return f"the site {site!r} is not invited"
+    if invitation.expired:
+        return f"the invitation of the site {site!r} has expired"
+    return f"the site {site!r} is revoked"

@@ -21,7 +21,7 @@ from fedbus.agents.runtime.run_control.run_commands import begin_run, check_free
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError, end_of
 from fedbus.agents.runtime.run_control.run_setup import Starter
 from fedbus.agents.runtime.run_control.run_sources import RunObjects
-from fedbus.agents.runtime.run_control.site_lookup import site_states, with_invited
+from fedbus.agents.runtime.run_control.site_lookup import invited_names, site_states
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.agents.tools.dashboard.study_upload import StudyUpload
 from fedbus.bus.client import Bus
@@ -33,7 +33,7 @@ MAX_OPEN_RUNS = 8
 
 
 class Research:
-    """The endpoints."""
+    """The endpoints for researchers: people without access to the broker, who run studies at the invited sites."""
 
     def __init__(self, driver: CoreDriver, control: RunControl) -> None:
         self._driver = driver
@@ -66,8 +66,8 @@ class Research:
 
     async def runs(self, request: Request) -> Response:
         """Return the names of the researcher's runs."""
-        own = OwnRuns(runs=self._driver.runs.of_researcher(request.scope[GRANT].researcher))
-        return Response(own.model_dump_json(), media_type=JSON_TYPE)
+        own_runs = OwnRuns(runs=self._driver.runs.of_researcher(request.scope[GRANT].researcher))
+        return Response(own_runs.model_dump_json(), media_type=JSON_TYPE)
 
     async def start(self, request: Request) -> Response:
         """Start the run in the request's body, without its first round."""
@@ -95,8 +95,7 @@ class Research:
         if not config.sites or config.visitors:
             raise InvalidRequestError("a researcher starts only runs at sites", hint="add `sites`")
         check_settings(config)
-        invited = await with_invited(bus, {"sites": config.sites})
-        if tuple(invited["sites"]) != config.sites:
+        if await invited_names(bus, config.sites) != config.sites:
             raise InvalidRequestError("a run names each of its sites once, in alphabetical order")
         await check_free(bus, study.run)
         open_runs = [run for run in self._driver.runs.of_researcher(researcher) if not await end_of(bus, run)]

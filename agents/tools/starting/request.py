@@ -73,6 +73,16 @@ class RunRequest:
         """Read a run file. Raise RunFileError if it is not valid TOML."""
         return cls(config_names(read_toml(path)), RUN_FILE, path.parent, str(path))
 
+    @classmethod
+    def from_settings(cls, settings: Settings, conventions: Conventions, folder: Path = Path()) -> RunRequest:
+        """Parse settings with the structure of a run file. Raise RunFileError if that structure is wrong."""
+        return cls(config_names(settings), conventions, folder)
+
+    @classmethod
+    def from_options(cls, settings: Settings, conventions: Conventions = OPTIONS) -> RunRequest:
+        """Take the settings of options or of a form, which already have the names and values of ``RunConfig``."""
+        return cls(settings, conventions)
+
     async def at_invited(self, bus: Bus | SiteDirectory) -> RunRequest:
         """Return the request with the final names of its sites. Raise WrongUsageError if one is not invited."""
         settings = await with_invited(bus, self.settings)
