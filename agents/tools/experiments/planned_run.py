@@ -23,7 +23,7 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_checks import doubtful_findings
 from fedbus.agents.runtime.run_control.data_defaults import check_model, manifest_in
 from fedbus.agents.runtime.run_control.data_notices import data_notices
-from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names
+from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.experiments.strategy_source import sha256_of_text, source_digests
 from fedbus.agents.tools.simulation.devices_by_name import with_files
@@ -114,7 +114,7 @@ def plan_run(
         raise RunFileError(f"{DEVICES} is a name or a file, not {devices!r}")
     devices = with_files(devices, lambda name: str(folder / name) if name and (folder / name).is_file() else name)
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
-    file = (preparer or RunPreparer()).prepare(RunRequest(config_names(settings), RUN_FILE, folder))
+    file = (preparer or RunPreparer()).prepare(RunRequest.from_settings(settings, RUN_FILE, folder))
     return checked_run(label, file.config, file.files, devices, speed)
 
 
