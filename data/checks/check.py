@@ -1,15 +1,25 @@
-"""Run all checks on prepared examples, and rank their findings."""
+"""Run all data checks on prepared examples, the most serious first.
+
+`fedbus data prepare` calls this before it writes a dataset, and a site calls it when a run starts. One fault can
+trigger several rules, so this module also decides which finding replaces which.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.data.checks.closeness import find_copies, find_neighbours, find_persons, person_column
-from fedbus.data.checks.images import find_edited_copies, find_masks
-from fedbus.data.checks.inputs import find_codes, find_emptiness, find_leaks, note_strongest
+from fedbus.data.checks.closeness import find_neighbours
+from fedbus.data.checks.codes import find_codes
+from fedbus.data.checks.copies import find_copies
+from fedbus.data.checks.images import find_edited_copies
+from fedbus.data.checks.inputs import find_poor_inputs
 from fedbus.data.checks.labels import find_wrong_labels
+from fedbus.data.checks.leaks import find_leaks
+from fedbus.data.checks.masks import find_masks
 from fedbus.data.checks.names import find_named_persons
-from fedbus.data.checks.survey import MIN_PAIRS, Survey
+from fedbus.data.checks.persons import find_shared_persons, find_shared_users, person_column
+from fedbus.data.checks.strongest import note_strongest
+from fedbus.data.checks.survey import MIN_PAIRS, Column, Survey
 from fedbus.data.examples import Examples
 from fedbus.data.findings import MAX_FINDINGS, Finding
 from fedbus.data.preparing.options import SourceOptions
@@ -25,39 +35,83 @@ def check_examples(
     has_schema: bool = False,
     note: Note = lambda sentence: None,
 ) -> tuple[Finding, ...]:
-    """Return the worst findings on the examples for training and, if there is a second part, the held-out ones.
+    """Return the most serious findings, at most `MAX_FINDINGS`. Running text and tiny datasets are not checked.
 
-    `options` are those with which they were prepared. `are_files` tells that each example is an image file.
-    `has_schema` tells that an earlier schema has chosen columns and label. Windows of running text are not checked.
-    `note` receives a sentence on the strongest inputs.
+    Args:
+        parts: the examples for training, followed by the held-out ones if there are any.
+        options: the options with which they were prepared.
+        are_files: whether each example is an image file.
+        has_schema: whether an existing schema has chosen the columns and the label, so that options cannot.
+        note: receives a sentence on the strongest inputs.
     """
     form = parts[0].form
-    if (form.name == "tokens" and not form.vocabulary) or sum(map(len, parts)) < MIN_PAIRS:
+    is_running_text = form.name == "tokens" and not form.vocabulary
+    if is_running_text or sum(map(len, parts)) < MIN_PAIRS:
         return ()
     survey = Survey(parts, options)
     persons = person_column(survey)
-    masks = [*find_masks(survey)] if form.name == "images" else []
-    labels, close = [*find_wrong_labels(survey)], list[Finding]()
-    # Masks resemble each other, which would only repeat their finding.
-    if survey.held[survey.sample].any() and not masks:
-        exact = [*find_copies(survey)]
-        in_names = [*find_named_persons(survey)] if persons is None and (are_files or survey.schema) else []
-        close += (are_files and not in_names and [*find_edited_copies(survey)]) or exact
-        times = [it for it in find_neighbours(survey, persons) if not (in_names and ROW in it.options)]
-        close += _either([*find_persons(survey, None if close else persons), *in_names], times)
-    named = [name for it in (*labels, *close) for option in it.options for name in option.split("+")]
-    leaks = find_leaks(
-        survey, [*named, *(column.name for column in survey.inputs if column.is_time and options.latest)]
+    masks = list(find_masks(survey))
+    wrong_labels = list(find_wrong_labels(survey))
+    # Masks resemble each other, so findings on the split would only repeat theirs.
+    split_faults = [] if masks else _check_split(survey, persons, are_files=are_files)
+    ranked = (
+        *masks,
+        *wrong_labels,
+        *find_poor_inputs(survey, persons),
+        *find_leaks(survey, ignored=_accounted_for(survey, wrong_labels + split_faults)),
+        *split_faults,
+        *find_codes(survey),
     )
-    found = (*masks, *labels, *find_emptiness(survey, persons), *leaks, *close, *find_codes(survey))[:MAX_FINDINGS]
+    findings = ranked[:MAX_FINDINGS]
     note_strongest(survey, note, "remove it from schema.json" if has_schema else "leave it out with --without")
-    return tuple(map(_for_schema, found)) if has_schema else found
+    return tuple(map(_for_schema, findings)) if has_schema else findings
 
 
-def _either(persons: list[Finding], times: list[Finding]) -> list[Finding]:
-    """Return one finding on the split, because it cannot hold out both whole persons and the latest examples."""
-    if not (persons and times):
-        return persons[:1] or times
+def _check_split(survey: Survey, persons: Column | None, *, are_files: bool) -> list[Finding]:
+    """Find held-out examples that are too close to training examples: copies, the same persons, or neighbours."""
+    if not len(survey.held_out_sample):
+        return []
+    named_persons: list[Finding] = []
+    if persons is None and (are_files or survey.schema):
+        named_persons += find_named_persons(survey)
+
+    copies: list[Finding] = []
+    # Photos of one person can look like edited copies.
+    if are_files and not named_persons:
+        copies += find_edited_copies(survey)
+    if not copies:
+        copies += find_copies(survey)
+
+    neighbours = list(find_neighbours(survey, persons))
+    if named_persons:
+        # One person's examples follow each other in the source without being a series.
+        neighbours = [finding for finding in neighbours if ROW not in finding.options]
+
+    shared_persons = list(find_shared_users(survey))
+    # Copied rows share all their values, so any column would seem to name persons.
+    if persons is not None and not copies:
+        shared_persons += find_shared_persons(survey, persons)
+    return copies + _one_way_to_split(shared_persons + named_persons, neighbours)
+
+
+def _accounted_for(survey: Survey, findings: Sequence[Finding]) -> list[str]:
+    """Return names that must not be reported as leaks, because other advice or `--latest` already covers them."""
+    names = []
+    for finding in findings:
+        for option in finding.options:
+            # A label such as cat+dog+fox names several columns.
+            names += option.split("+")
+    if survey.options.latest:
+        names += [column.name for column in survey.inputs if column.is_time]
+    return names
+
+
+def _one_way_to_split(persons: list[Finding], times: list[Finding]) -> list[Finding]:
+    """Return at most one finding, because a split cannot hold out both whole persons and the latest examples."""
+    if not persons:
+        return times
+    if not times:
+        return persons[:1]
     advice = f"{persons[0].advice}, or for a forecast of the known ones, {times[0].advice} instead"
     return [persons[0].model_copy(update={"advice": advice})]
 

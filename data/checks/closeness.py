@@ -1,219 +1,195 @@
-"""Find held-out examples that are too close to those for training: the same person, neighbours in time, and copies."""
+"""Find held-out examples that are so close in time to training examples that these give their label away.
+
+After a random split of a series, a model can interpolate, which no forecast can. The rules pair each held-out example
+with the training example that follows it. Such pairs *explain* 1 of the label if their labels always agree, and 0 if
+they agree by chance. Their *distance* is how much an input differs within them, where 1 is as much as within other
+pairs.
+"""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 import numpy as np
 
+from fedbus.data.checks.advice import finding
 from fedbus.data.checks.survey import (
-    MIN_PAIRS,
     Column,
     Indices,
-    Numbers,
     Survey,
     adjacent,
-    finding,
-    sketch_of,
-    words_of,
+    chance_margin,
+    typical_distance,
 )
 from fedbus.data.findings import Finding
-from fedbus.data.splits import MIN_USERS, ROW
-from fedbus.data.tables.content import PERSON_COLUMN, is_id, may_be_id
+from fedbus.data.splits import ROW
 
-MIN_GROUPS, MAX_GROUP_SHARE = 10, 0.15
-"""Unless its name says so, a column names persons only if it has this many values, and none has a larger share."""
+_MAX_TIME_COLUMNS = 4
+"""Most columns of times that are tried. Each needs a sort of all examples."""
+_MIN_TIMES = 10
+"""Fewest distinct times in a series. A few years or waves are more like categories."""
+_MIN_SERIES_LENGTH = 10
+"""Fewest examples, on average, for each shop or sensor that may have a series of its own."""
+_NOTICEABLE = 0.1
+"""Share of the label below which neighbours or shops matter too little to be examined further."""
+_MUCH = 0.5
+"""Share of the label that adjacent rows must explain if no input tells the time."""
+_ALWAYS_FLATTERING = 0.75
+"""Share of the label from which neighbours count even if an honest input explains more."""
+_MAX_REMAINING = 0.6
+"""Neighbours must leave less than this share of what was unexplained without them. A slight trend does not count."""
+_STANDARD_ERRORS = 1.5
+"""Margin by which they must do so, because few pairs can agree by chance."""
 _ALIKE = 0.5
-"""Examples are alike if their labels or inputs differ less than this times as much as those of other pairs."""
-_COPY_SHARE = 0.05
-"""Share of the held-out examples from which copies change a figure visibly. Most published data have a few."""
-_PERSON = re.compile(r"(volunteer|respondent|donor|subj|pat|pid|uid|mrn)( ?(id|no|nr))?|patient nbr")
-_MAX_TIMES = 4
-"""Most columns of times by which the examples are sorted."""
-
-
-def person_column(survey: Survey) -> Column | None:
-    """Return the column that most likely names persons or things with several examples each."""
-
-    def rank(column: Column) -> tuple[float, ...]:
-        same, counts = survey.explained(column.neighbours.equal), column.tally[1]
-        return _is_named(column), round(same, 1), column.content.kind == "words", -counts.std() / counts.mean()
-
-    return max((column for column in survey.columns if _names_persons(survey, column)), key=rank, default=None)
-
-
-def _is_named(column: Column) -> bool:
-    return bool(PERSON_COLUMN.fullmatch(column.name) or _PERSON.fullmatch(words_of(column.name)))
-
-
-def _names_persons(survey: Survey, column: Column) -> bool:
-    """Return whether examples with the same value belong together, by the column's name or because they are alike."""
-    (values, counts), content = column.tally, column.content
-    if len(values) < MIN_USERS or (values % 1).any() or column.is_time or content.numbers.ndim > 1:
-        return False
-    if 2 * counts.sum() < len(survey.sample) or content.distinct > 0.8 * content.filled:
-        return False
-    if _is_named(column) or len(values) < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * counts.sum():
-        return _is_named(column)
-    _, equal, unequal = column.neighbours
-    same, has_ids = survey.explained(equal), is_id(column.name, content) or may_be_id(column.name, content)
-    if has_ids and (same >= 0.2 or words_of(column.name) == "id"):
-        return True
-    # In a measurement, examples with the next value are nearly as alike as those with the same one.
-    next_ = 0 if content.kind == "words" else max(0, survey.explained(np.tile(unequal, (2, 1))))
-    distances = survey.distances(equal, unequal, without=[column])
-    # A category of a few values that decides the label is a leak instead.
-    decides = same > 0.85 + 0.2 * next_ and (len(values) > 30 or distances[0] < _ALIKE)
-    is_even = content.kind == "words" or has_ids or counts.std() < 0.8 * counts.mean()
-    distance = _of_most(distances) if is_even and len(equal) >= MIN_PAIRS else 1
-    return bool(decides or distance < 0.4 or (distance < 0.85 and _are_sessions(survey, column)))
-
-
-def _are_sessions(survey: Survey, column: Column) -> bool:
-    """Return whether the values divide the source into equal blocks, as if each person had recorded the same list."""
-    values = column.values[np.argsort(survey.positions)]
-    ends = np.flatnonzero(np.r_[True, values[1:] != values[:-1], True])
-    return len(ends) == column.distinct + 1 and not np.ptp(np.diff(ends))
-
-
-def _of_most(distances: Numbers) -> float:
-    """Return the distance that most inputs stay within. One input proves nothing: the file may be sorted by it."""
-    return float(distances[len(distances) // 2]) if len(distances) > 1 else 1
-
-
-def find_persons(survey: Survey, column: Column | None) -> Iterator[Finding]:
-    """Find persons with examples in both parts, unless the options have chosen that."""
-    if survey.merging:
-        trained, evaluated = ({entry.user for entry in part.entries} - {None} for part in survey.parts)
-        if len(trained) >= MIN_USERS and 4 * (common := len(trained & evaluated)) > len(evaluated):
-            evidence = f"{common:,} of {len(evaluated):,} held-out users have training examples too"
-            yield finding("users", evidence, "if the model is for new users, hold out whole ones with", *survey.merging)
-    if column is None or survey.options.split == "within-users" or survey.options.latest:
-        return
-    held = column.values[survey.held]
-    if (share := np.mean(np.isin(held, column.values[~survey.held]) & np.isfinite(held))) >= 0.25:
-        same = survey.explained(column.neighbours.equal)
-        yield finding(
-            "persons",
-            f"{share:.0%} of the held-out examples share their {column.name} with a training example"
-            + (f", and it explains {same:.0%} of {survey.label}" if same >= 0.2 else ""),
-            "if the model is for new persons or things, hold out whole ones with",
-            *("--user", column.name, *survey.merging),
-        )
+"""Distance below which an input lets a model find the neighbour of an example."""
+_NEARLY_EQUAL = 0.1
+"""Distance below which a column changes so slowly that it tells the time."""
+_MAX_STEPS_BACK = 0.12
+"""Steps back for each step forward in a sorted column. This allows series of ten times that follow each other."""
+_CYCLE_ENDS = (11, 12, 23, 24, 31, 52, 53, 59, 365, 366)
+"""Largest values of months, hours, days, weeks and minutes. Such a column gives the order only if it never restarts."""
+_MIN_INTERLEAVED = 0.3
+"""Fewest pairs, as a share of the smaller part. With fewer, the split already holds out whole stretches of time."""
 
 
 def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]:
-    """Find held-out examples whose neighbours in time or in the file give their label away."""
+    """Yield at most one finding on neighbours. `persons` is the column that names persons, if there is one."""
     if survey.options.latest:
         return
     rows = np.argsort(survey.positions)
-    times = [column for column in survey.columns if column.is_time and _orders_examples(column, rows)]
-    # A table may have a series for each shop or sensor.
-    kinds = [it for it in survey.columns if not it.is_time and 1 < it.distinct <= len(survey.sample) / 10]
-    series = persons or max(kinds, key=lambda column: column.explained, default=None)
-    # A neighbour flatters no model that learns more from an honest input.
-    best = min(0.75, max((it.explained for it in survey.inputs if not it.is_time), default=0))
-    for time in sorted(times, key=lambda column: (not column.is_date, -column.distinct))[:_MAX_TIMES]:
-        order = survey.shuffled[np.argsort(time.values[survey.shuffled])]
-        trials = [(order, 0.0)]
-        if series and series.explained > 0.1:
-            trials.append((order[np.argsort(series.values[order], kind="stable")], series.explained))
-        for order, known in trials:
-            pairs = _across(survey, order[np.isfinite(time.values[order])])
-            if not survey.is_quantity:
-                # Examples that were collected on one day may share a class without forming a series.
-                pairs = pairs[np.diff(time.values[pairs]).ravel() != 0]
+    times = [column for column in survey.columns if _orders_examples(column, rows)]
+    found = _neighbours_in_time(survey, times, persons)
+    # Adjacent rows of one person are alike without being a series.
+    if found is None and persons is None:
+        found = _neighbours_in_file(survey, times, rows)
+    if found:
+        yield found
+
+
+def _neighbours_in_time(survey: Survey, times: list[Column], persons: Column | None) -> Finding | None:
+    """Find a series by one of the columns of times.
+
+    Evidence: the next example in time explains much of the label, and more than any other input does.
+    Limits: it misses weak trends, and series that only several columns together identify. It is wrong if the model is
+    meant to fill gaps within the recorded period.
+    """
+    series = persons or _series_column(survey)
+    other_inputs = [column.explained for column in survey.inputs if not column.is_time]
+    to_beat = min(_ALWAYS_FLATTERING, max(other_inputs, default=0))
+    finest_dates_first = sorted(times, key=lambda column: (not column.is_date, -column.distinct))
+    for time in finest_dates_first[:_MAX_TIME_COLUMNS]:
+        for order, baseline in _orders_in_time(survey, time, series):
+            pairs = _pairs_in_time(survey, time, order)
             explained = survey.explained(pairs)
-            if (
-                explained > best
-                and 1 - explained < 0.6 * (1 - known) - 1.5 * (1 - known) / np.sqrt(len(pairs) + 1)
-                and (not time.left_out or survey.distances(pairs, adjacent(survey.sample)).min() < _ALIKE)
-            ):
-                yield finding(
-                    "time",
+            is_telling = explained > to_beat and _clearly_exceeds(explained, baseline, len(pairs))
+            if is_telling and _model_can_find_neighbours(survey, time, pairs):
+                evidence = (
                     f"held-out examples lie between training examples in {time.name}, and the nearest in time explains "
-                    f"{explained:.0%} of {survey.label}, which no forecast can use",
-                    "hold out the latest with",
-                    *("--latest", time.name, *survey.merging),
+                    f"{explained:.0%} of {survey.label}, which no forecast can use"
                 )
-                return
-    pairs = _across(survey, rows)
-    if persons is None and (explained := survey.explained(pairs)) > 0.1 + 2 / np.sqrt(len(pairs) + 1):
-        # Many files are sorted by their label, which harms nothing. So the other pairs have similar labels too.
-        others = adjacent(survey.sample[np.argsort(survey.labels[survey.sample], kind="stable")])
-        distances = survey.distances(pairs, others)
-        # Inputs that hardly change between neighbours, such as rates of interest, tell a model the time.
-        # A file can be sorted by several columns at once if most of their cells are equal, so these do not count.
-        sparse = [it for it in survey.inputs if 2 * it.tally[1].max(initial=0) > len(survey.sample)]
-        is_dated = np.count_nonzero(survey.distances(pairs, others, without=sparse) < 0.1) > 1
-        if is_dated or (explained > _ALIKE and _of_most(distances) < _ALIKE):
-            yield finding(
-                "time",
-                f"neighbouring examples are in both parts, have similar inputs, and explain {explained:.0%} of each "
-                "other's label",
-                "if they form a series, hold out the last ones with",
-                *("--latest", _order_of(times, pairs, others), *survey.merging),
-            )
+                return finding("time", evidence, "hold out the latest with", "--latest", time.name, *survey.new_split)
+    return None
 
 
-def _order_of(times: list[Column], neighbours: Indices, others: Indices) -> str:
-    """Return the dates in which neighbours are close, or else `ROW`. A file's last rows may be one place's series."""
-    for column in (it for it in times if it.is_date and np.isfinite(it.values).all()):
-        near, far = (np.median(np.abs(np.diff(column.values[pairs]))) for pairs in (neighbours, others))
-        if near < 0.1 * far:
-            return column.name
+def _series_column(survey: Survey) -> Column | None:
+    """Return the column that most likely divides a table into several series, such as one for each shop."""
+    most_series = len(survey.sample) / _MIN_SERIES_LENGTH
+    others = [column for column in survey.columns if not column.is_time]
+    candidates = [column for column in others if 1 < column.distinct <= most_series]
+    return max(candidates, key=lambda column: column.explained, default=None)
+
+
+def _orders_in_time(survey: Survey, time: Column, series: Column | None) -> Iterator[tuple[Indices, float]]:
+    """Yield the examples by time, then by series and time, each with the share that is explained without the time."""
+    order = survey.shuffled[np.argsort(time.values[survey.shuffled])]
+    yield order, 0.0
+    if series and series.explained > _NOTICEABLE:
+        yield order[np.argsort(series.values[order], kind="stable")], series.explained
+
+
+def _pairs_in_time(survey: Survey, time: Column, order: Indices) -> Indices:
+    pairs = _pairs_across_split(survey, order[np.isfinite(time.values[order])])
+    if not survey.is_quantity:
+        # Examples that were collected on one day may share a class without forming a series.
+        pairs = pairs[np.diff(time.values[pairs]).ravel() != 0]
+    return pairs
+
+
+def _clearly_exceeds(explained: float, baseline: float, pairs: int) -> bool:
+    unexplained = 1 - baseline
+    margin = _STANDARD_ERRORS * unexplained / np.sqrt(pairs + 1)
+    return bool(1 - explained < _MAX_REMAINING * unexplained - margin)
+
+
+def _model_can_find_neighbours(survey: Survey, time: Column, pairs: Indices) -> bool:
+    """Return whether a model gets the time itself, or an input that changes slowly with it."""
+    return not time.left_out or bool(survey.distances(pairs, adjacent(survey.sample)).min() < _ALIKE)
+
+
+def _neighbours_in_file(survey: Survey, times: list[Column], rows: Indices) -> Finding | None:
+    """Find a series by the order of the source, such as the frames of a recording.
+
+    Evidence: adjacent rows have similar labels. In addition, most inputs are alike, or two are nearly equal.
+    Limits: it misses a shuffled series. It can be wrong about a file that is sorted by several related inputs.
+    """
+    pairs = _pairs_across_split(survey, rows)
+    explained = survey.explained(pairs)
+    if explained <= _NOTICEABLE + chance_margin(len(pairs) + 1):
+        return None
+    # Many files are sorted by their label, which harms nothing. So the pairs to compare with have similar labels too.
+    others = adjacent(survey.by_label(survey.sample))
+    are_alike = explained > _MUCH and typical_distance(survey.distances(pairs, others)) < _ALIKE
+    if not (are_alike or _inputs_tell_time(survey, pairs, others)):
+        return None
+    evidence = (
+        f"neighbouring examples are in both parts, have similar inputs, and explain {explained:.0%} of each "
+        "other's label"
+    )
+    advice = "if they form a series, hold out the last ones with"
+    return finding("time", evidence, advice, "--latest", _order_to_advise(times, pairs, others), *survey.new_split)
+
+
+def _inputs_tell_time(survey: Survey, neighbours: Indices, others: Indices) -> bool:
+    """Return whether several inputs hardly change between neighbours, as rates of interest do."""
+    # A file can be sorted by several columns at once if most of their cells are equal, so these do not count.
+    sparse = [column for column in survey.inputs if column.has_usual_value]
+    distances = survey.distances(neighbours, others, without=sparse)
+    return bool(np.count_nonzero(distances < _NEARLY_EQUAL) > 1)
+
+
+def _order_to_advise(times: list[Column], neighbours: Indices, others: Indices) -> str:
+    """Return the value for `--latest`. Prefer dates, because a file's last rows may be the series of one place."""
+    for column in times:
+        if column.is_date and np.isfinite(column.values).all():
+            near = np.median(np.abs(np.diff(column.values[neighbours])))
+            far = np.median(np.abs(np.diff(column.values[others])))
+            if near < _NEARLY_EQUAL * far:
+                return column.name
     return ROW
 
 
 def _orders_examples(column: Column, rows: Indices) -> bool:
-    """Return whether a column has dates, or numbers that the file is sorted by. Durations and hours of days are not."""
-    if column.distinct < MIN_GROUPS or column.content.kind == "words" or column.is_date:
-        return column.is_date and column.distinct >= MIN_GROUPS
+    """Return whether a column has dates, or times that the file is sorted by. This excludes durations."""
+    if not column.is_time or column.distinct < _MIN_TIMES:
+        return False
+    if column.is_date:
+        return True
+    if column.content.kind == "words":
+        return False
     values = column.values[rows]
-    rising, falling = np.count_nonzero(values[1:] > values[:-1]), np.count_nonzero(values[1:] < values[:-1])
-    is_cycle = column.tally[0][-1] in (11, 12, 23, 24, 31, 52, 53, 59, 365, 366)
-    return bool(min(rising, falling) <= (0 if is_cycle else 0.12 * max(rising, falling)))
+    rising = np.count_nonzero(values[1:] > values[:-1])
+    falling = np.count_nonzero(values[1:] < values[:-1])
+    steps_back = min(rising, falling)
+    if column.tally.values[-1] in _CYCLE_ENDS:
+        return bool(steps_back == 0)
+    return bool(steps_back <= _MAX_STEPS_BACK * max(rising, falling))
 
 
-def _across(survey: Survey, order: Indices) -> Indices:
-    """Return the held-out examples that a training example follows, each with it. Return none if they are rare."""
-    held = survey.held[order]
-    at = np.flatnonzero(held[:-1] & ~held[1:])
-    at = at if len(at) >= 0.3 * min(held.sum(), (~held).sum()) else at[:0]
-    return np.column_stack([order[at], order[at + 1]])
-
-
-def find_copies(survey: Survey) -> Iterator[Finding]:
-    """Find held-out examples that are in the training part too, unless few possible values explain that."""
-    probes = survey.sample[survey.held[survey.sample]][:400]
-    sketches = sketch_of(survey.parts[0].values)
-    weights = np.random.default_rng(0).random(sketches.shape[1], np.float32)
-    keys, wanted = (np.einsum("ij,j->i", it, weights) for it in (sketches, sketch_of(survey.examples(probes))))
-    order = np.argsort(keys)
-    twins = order[np.searchsorted(keys[order], wanted).clip(max=len(keys) - 1)]
-    equal = (survey.examples(probes) == survey.examples(twins)).reshape(len(probes), -1).all(axis=1)
-    # Filling gaps makes different examples equal.
-    gaps = [np.isinf(it.values[probes]) for it in survey.inputs if it.content.kind != "words"]
-    if 0 < len(survey.inputs) < 15:
-        equal &= ~np.any(gaps, axis=0)
-    copied = equal & (survey.labels[probes] == survey.labels[twins])
-    if copied.sum() < max(4, _COPY_SHARE * len(probes), 0.7 * equal.sum()):
-        return
-    # Chance repeats the usual examples, while copying also repeats the unusual ones.
-    likelihood = np.zeros(len(probes))
-    for column in filter(lambda column: column.distinct, survey.inputs):
-        values, counts = column.tally
-        likelihood += np.log(
-            counts[np.searchsorted(values, column.values[probes]).clip(max=len(counts) - 1)] / counts.sum()
-        )
-    is_unlikely = np.median(likelihood[copied]) < np.log(0.01 / len(keys))
-    if not survey.inputs or (
-        is_unlikely and copied[likelihood <= np.median(likelihood)].mean() > max(_COPY_SHARE, copied.mean() / 2)
-    ):
-        yield finding(
-            "copies",
-            f"about {copied.mean():.0%} of the held-out examples are copies of training examples",
-            "keep each example once with",
-            "--distinct",
-        )
+def _pairs_across_split(survey: Survey, order: Indices) -> Indices:
+    """Pair held-out examples with the training examples that directly follow them. Return no pairs if they are rare."""
+    is_held_out = survey.is_held_out[order]
+    starts = np.flatnonzero(is_held_out[:-1] & ~is_held_out[1:])
+    smaller_part = min(is_held_out.sum(), (~is_held_out).sum())
+    if len(starts) < _MIN_INTERLEAVED * smaller_part:
+        starts = starts[:0]
+    return np.column_stack([order[starts], order[starts + 1]])

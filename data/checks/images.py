@@ -1,98 +1,95 @@
-"""Find images that are no examples of their own: masks beside photos, and edited copies."""
+"""Find held-out images that are edited copies of training images, as in a dataset that was augmented before its split.
+
+The images are thumbnails, uint8 [n, height, width, channels]. `copies.py` finds exact copies.
+"""
 
 from __future__ import annotations
 
-import re
-from collections import Counter
 from collections.abc import Iterator
-from glob import escape
 
 import numpy as np
+from numpy.typing import NDArray
 
-from fedbus.data.checks.survey import Survey, finding, repeated, sketch_of
+from fedbus.data.checks.advice import finding
+from fedbus.data.checks.survey import (
+    Mask,
+    Survey,
+    sketch_of,
+)
 from fedbus.data.findings import Finding
 
+_Images = NDArray[np.uint8]
 _PROBES = 200
-"""Most images whose pixels a check looks at."""
-_FLAT, _FLATTER = 0.6, 0.2
-"""In a mask, at least this share of the pixels equal their neighbour, and this much more than in the photos."""
+"""Most held-out images that are compared with all training images, which keeps the check fast."""
+_TURNED_PROBES = _PROBES // 5
+"""Most that are also compared in five other orientations, which then takes as long again."""
 _COPY_CORRELATION = 0.995
 """Correlation of the pixels of an image with those of its compressed or resized copy."""
-
-
-def find_masks(survey: Survey) -> Iterator[Finding]:
-    """Find images of flat areas that accompany photos, and a pattern for the names of their files."""
-    probes = survey.sample[:_PROBES]
-    pixels = survey.examples(probes)
-    flatness = (pixels[:, 1:] == pixels[:, :-1]).reshape(len(probes), -1).sum(axis=1) / max(1, pixels[0, 1:].size)
-    low, high = np.quantile(flatness, [0.1, 0.9])
-    if high < max(_FLAT, low + _FLATTER) or survey.origin:
-        return
-    is_flat = flatness > (low + high) / 2
-    patterns = [_patterns(survey.entries[at].source) for at in probes]
-    chosen, covered = [], np.zeros(len(probes), bool)
-    counts = Counter(pattern for at in np.flatnonzero(is_flat) for pattern in patterns[at])
-    for pattern in sorted(counts, key=lambda it: (-counts[it], it.count("*"), -len(it), it))[:30]:
-        matches = np.array([pattern in found for found in patterns])
-        if is_flat[matches].mean() >= 0.85 and (matches & ~covered).sum() >= max(3, 0.15 * is_flat.sum()):
-            chosen.append(pattern)
-            covered |= matches
-    is_named = covered.sum() >= 0.8 * is_flat.sum() and not covered.all()
-    masks = covered if is_named else is_flat
-    # Drawings can be a class of their own. Masks are in the classes of their photos, or have the names of these.
-    accompany = np.isin(survey.labels[probes[masks]], survey.labels[probes[~masks]]).mean() > 0.8
-    if is_named and not accompany:
-        keys = [
-            re.findall(r"\d+", name) or name.split(".")[:1]
-            for name in (it.source.split("/")[-1] for it in survey.entries)
-        ]
-        shared = Counter(map(tuple, keys))
-        accompany = np.mean([shared[tuple(keys[at])] > 1 for at in probes[masks]]) > 0.8 and low < _FLATTER
-    is_apart = np.quantile(flatness[masks], 0.1) - np.quantile(flatness[~masks], 0.9) > (0 if is_named else 0.5)
-    if accompany and is_apart:
-        evidence = f"{masks.mean():.0%} of the images have only flat areas, like masks or outlines of the others"
-        advice = "fedbus does not learn segmentation, so " + (
-            "leave them out with" if is_named else "remove their files"
-        )
-        yield finding("masks", evidence, advice, *repeated("--without", chosen if is_named else []))
-
-
-def _patterns(path: str) -> set[str]:
-    """Return values of `--without` that match a file: its folders, and the beginnings, ends and words of its name."""
-    *folders, name = path.split("/")
-    cuts = [match.start() for match in re.finditer(r"[\W_]|(?<=\d)\D|(?<=\D)\d|(?<=[a-z])[A-Z]", name) if match.start()]
-    ends = [pattern for cut in cuts for pattern in (f"{escape(name[:cut])}*", f"*{escape(name[cut:])}")]
-    return {*folders, *ends, *(f"*{word}*" for word in re.findall(r"[^\W\d_]{3,}", name))}
+_MIN_SHARE = 0.1
+"""Share of copies that is reported. It is higher than for exact copies, because different images can look alike."""
+_MIN_EDITED = 2
+"""Fewest copies that differ from their original. For exact ones, `--distinct` is the simpler advice."""
+_MIN_TURNED_SHARE = 0.2
+_MIN_TURNED = 3
+"""Share and number of turned copies that are reported. They are higher, since each image has five chances to match."""
 
 
 def find_edited_copies(survey: Survey) -> Iterator[Finding]:
-    """Find held-out images that differ from a training image only by compression, size, brightness or a turn."""
+    """Find held-out images that differ from a training image only by compression, size, brightness or orientation.
 
-    def unit(images: np.typing.NDArray[np.uint8]) -> np.typing.NDArray[np.float32]:
-        values = images.astype(np.float32)
-        values -= values.mean(axis=(1, 2) if images.ndim == 4 else 1, keepdims=True)
-        values = values.reshape(len(values), -1)
-        return np.asarray(values / (np.linalg.norm(values, axis=1, keepdims=True) + 1e-9))
+    Evidence: their pixels correlate almost perfectly, as they are, mirrored, or after quarter turns.
+    Limits: it misses crops, shifts and other angles. It is wrong about images that differ only in small details.
+    """
+    probes = survey.examples(survey.held_out_sample[:_PROBES])
+    training = _TrainingImages(survey.parts[0].values)
+    twins = training.most_similar(probes)
+    is_copy = _look_the_same(probes, twins)
+    is_edited = is_copy & (probes != twins).any(axis=(1, 2, 3))
 
-    probes, training = survey.examples(survey.sample[survey.held[survey.sample]][:_PROBES]), survey.parts[0].values
-    sketches = unit(sketch_of(training)).T
-
-    def copies(images: np.typing.NDArray[np.uint8]) -> tuple[np.typing.NDArray[np.bool], np.typing.NDArray[np.bool]]:
-        """Return which images have a copy, and which differ from it."""
-        twins = training[(unit(sketch_of(images)) @ sketches).argmax(axis=1)]
-        found = (unit(images) * unit(twins)).sum(axis=1) > _COPY_CORRELATION
-        return found, found & (images != twins).any(axis=(1, 2, 3))
-
-    (copied, edited), few = copies(probes), probes[: _PROBES // 5]
-    views = [few[:, ::-1], few[:, :, ::-1], *(np.rot90(few, turns, (1, 2)) for turns in (1, 2, 3))]
-    turned = np.any([copies(view)[0] for view in views if view.shape == few.shape], axis=0) & ~copied[: len(few)]
-    if turned.sum() >= max(3, 0.2 * len(few)):
-        evidence = f"about {turned.mean():.0%} of the held-out images are turned or mirrored training images"
+    is_turned = training.contain_turned(probes[:_TURNED_PROBES]) & ~is_copy[:_TURNED_PROBES]
+    if is_turned.sum() >= max(_MIN_TURNED, _MIN_TURNED_SHARE * len(is_turned)):
+        evidence = f"about {is_turned.mean():.0%} of the held-out images are turned or mirrored training images"
         yield finding("copies", evidence, "leave the copies out: name their folders or files with --without")
-    if copied.mean() >= 0.1 and edited.sum() >= 2:
-        evidence = f"about {copied.mean():.0%} of the held-out images look the same as a training image"
+    if is_copy.mean() >= _MIN_SHARE and is_edited.sum() >= _MIN_EDITED:
+        evidence = f"about {is_copy.mean():.0%} of the held-out images look the same as a training image"
         advice = (
             "list them with `fedbus data duplicates FOLDER --distance 2`; if they are copies and not only alike, "
             "add --remove, and prepare the folder again"
         )
         yield finding("copies", evidence, advice)
+
+
+class _TrainingImages:
+    """The training images, searchable by a few pixels of each."""
+
+    def __init__(self, images: _Images) -> None:
+        self._images = images
+        self._sketches = _unit_vectors(sketch_of(images)).T
+
+    def most_similar(self, images: _Images) -> _Images:
+        """Return the most similar training image for each image."""
+        correlations = _unit_vectors(sketch_of(images)) @ self._sketches
+        return np.asarray(self._images[correlations.argmax(axis=1)])
+
+    def contain_turned(self, images: _Images) -> Mask:
+        """Return for each image whether it looks like a training image when it is mirrored or turned."""
+        mirrored = [images[:, ::-1], images[:, :, ::-1]]
+        turned = [np.rot90(images, turns, (1, 2)) for turns in (1, 2, 3)]
+        is_found = np.zeros(len(images), bool)
+        for view in mirrored + turned:
+            if view.shape == images.shape:
+                is_found |= _look_the_same(view, self.most_similar(view))
+        return is_found
+
+
+def _look_the_same(images: _Images, twins: _Images) -> Mask:
+    correlations = (_unit_vectors(images) * _unit_vectors(twins)).sum(axis=1)
+    return np.asarray(correlations > _COPY_CORRELATION)
+
+
+def _unit_vectors(images: _Images) -> NDArray[np.float32]:
+    """Centre and normalise images, or sketches [n, values], so that their dot products are correlations."""
+    values = images.astype(np.float32)
+    values -= values.mean(axis=(1, 2) if images.ndim == 4 else 1, keepdims=True)
+    values = values.reshape(len(values), -1)
+    return np.asarray(values / (np.linalg.norm(values, axis=1, keepdims=True) + 1e-9))

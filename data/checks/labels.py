@@ -1,4 +1,4 @@
-"""Find labels that are not one class each: combinations, one column for each class, censored times, and amounts."""
+"""Find labels that are not what a model takes them for, which is one class or one exact quantity for each example."""
 
 from __future__ import annotations
 
@@ -8,94 +8,148 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from fedbus.data.checks.survey import Survey, are_amounts, finding, words_of
+from fedbus.data.checks.advice import finding
+from fedbus.data.checks.amounts import FEW_CLASSES, are_amounts
+from fedbus.data.checks.survey import (
+    Survey,
+)
+from fedbus.data.checks.survival import survival_finding
 from fedbus.data.findings import Finding
 from fedbus.data.tables.marks import is_value
 from fedbus.data.tables.recoding import class_columns
 from fedbus.data.wording import OTHER_DATA, listed, quoted
 
 _SEPARATOR = re.compile(r" and |[^\w\s]+|[\s_]")
-_DURATION = re.compile(r"t\d?|stop|.*(time|\b(durations?|surv\w*|follow ?up|tenure|lenfol|days|weeks?|months))\b.*")
-_EVENT = re.compile(
-    r"e|d\d?|os|(\w* )?(f|fu)?stat(us)?|.*\b(events?|cens|censor\w*|dea(d|th)|died|observed|delta|relapsed?)\b.*"
-)
+_BRACKETS_AND_QUOTES = re.compile(r"""[][(){}"']""")
+_LIST_SIGNS = "|;,+"
+"""Separators that seldom occur within the name of one class, so they need less evidence than a blank or a hyphen."""
+_MAX_SEPARATORS = 5
+"""Most separators that are tried. One that joins labels is among the most frequent."""
+_MIN_COMBINED = 2
+_COMBINED_ONE_IN = 5
+"""With other separators, this many names, and one in this many, must consist of other classes. One can be chance."""
 
 
 def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
-    """Find at most one reason why the labels are not what a model takes them for."""
-    classes, label, origin = survey.classes, survey.label, survey.origin
-    numbers = f"each of the {len(classes):,} numbers in {label} is a class, so a near miss counts as wrong"
-    if len(classes) == 1 and classes[0]:
-        advice = "add examples of other classes" + (", or choose another --label" if origin else "")
-        yield finding("labels", f"all examples have the label {quoted(classes[0])}", advice)
-    elif censored := _censoring(survey):
-        yield censored
-    elif survey.has_amounts:
-        yield finding("labels", numbers, "if they are amounts, add", "--predict", "quantity")
-    elif survey.is_quantity:
-        return
-    elif not survey.schema and len(classes) > 10 and all(map(is_value, classes)) and _are_scores(survey):
-        yield finding("labels", numbers, f"if they are scores, divide them into a few classes, as in {OTHER_DATA}")
-    elif combined := _combinations(classes):
-        yield finding(
-            "labels",
-            f"{len(combined):,} of {len(classes):,} classes combine several labels, such as {quoted(combined[0])}, but "
-            "in fedbus an example has one label",
-            f"train for one label at a time, as in {OTHER_DATA}",
-        )
-    elif origin and len(classes) == 2:
-        known = {label, *(column.name for column in survey.columns)}
-        # The survey has only some columns of a long series.
-        known |= {column.name for column in survey.schema.columns} if survey.schema else set()
-        names = [name for name in origin.contents if name in known]
-        columns = class_columns(origin.contents, names, label) if label in names else []
-        if len(columns) > 2 and {*columns}.isdisjoint(survey.options.without) and not survey.options.column:
-            evidence = f"{label} is one of {len(columns)} columns of which each example marks one ({listed(columns)})"
-            yield finding("labels", evidence, "make them the classes with", "--label", "+".join(columns))
+    """Yield the finding of the first rule that applies, if any does."""
+    rules = [_single_class, survival_finding, _amounts_as_classes]
+    if not survey.is_quantity:
+        rules += [_scores_as_classes, _several_labels, _one_column_for_each_class]
+    for rule in rules:
+        if found := rule(survey):
+            yield found
+            return
 
 
-def _are_scores(survey: Survey) -> bool:
-    """Return whether the numbers that label texts or images have fractions, or look like amounts."""
-    return any("." in name for name in survey.classes) or are_amounts(survey.classes, np.bincount(survey.labels))
+def _single_class(survey: Survey) -> Finding | None:
+    """Find data on which any model is always right.
+
+    Evidence: all examples have the same label. Data without labels do not count.
+    Limits: a single example of another class hides the fault.
+    """
+    if len(survey.classes) != 1 or not survey.classes[0]:
+        return None
+    advice = "add examples of other classes"
+    if survey.origin:
+        advice += ", or choose another --label"
+    return finding("labels", f"all examples have the label {quoted(survey.classes[0])}", advice)
+
+
+def _amounts_as_classes(survey: Survey) -> Finding | None:
+    """Find a table's amounts that were read as classes. `are_amounts` states the evidence and the limits."""
+    if not survey.has_amounts:
+        return None
+    return finding("labels", _near_misses(survey), "if they are amounts, add", "--predict", "quantity")
+
+
+def _scores_as_classes(survey: Survey) -> Finding | None:
+    """Find texts or images that are labelled with scores. Only tables can have a quantity as their label.
+
+    Evidence: the classes are many numbers, which have fractions or look like amounts.
+    Limits: it misses short scales, and is wrong about codes with a point, such as the diagnosis 250.1.
+    """
+    classes = survey.classes
+    if survey.schema or len(classes) <= FEW_CLASSES or not all(map(is_value, classes)):
+        return None
+    has_fractions = any("." in name for name in classes)
+    if not (has_fractions or are_amounts(classes, np.bincount(survey.labels))):
+        return None
+    advice = f"if they are scores, divide them into a few classes, as in {OTHER_DATA}"
+    return finding("labels", _near_misses(survey), advice)
+
+
+def _near_misses(survey: Survey) -> str:
+    return f"each of the {len(survey.classes):,} numbers in {survey.label} is a class, so a near miss counts as wrong"
+
+
+def _several_labels(survey: Survey) -> Finding | None:
+    """Find a multi-label task, in which each combination such as `cat|dog` has become a class.
+
+    Evidence: class names consist of other class names, or of items that recur at both ends of lists.
+    Limits: it misses labels without a separator. It is wrong about true mixed classes, such as `blue green`.
+    """
+    combined = _combinations(survey.classes)
+    if not combined:
+        return None
+    evidence = (
+        f"{len(combined):,} of {len(survey.classes):,} classes combine several labels, such as {quoted(combined[0])}, "
+        "but in fedbus an example has one label"
+    )
+    return finding("labels", evidence, f"train for one label at a time, as in {OTHER_DATA}")
 
 
 def _combinations(classes: list[str]) -> list[str]:
-    """Return the classes that list other classes, with any separator."""
-    names = {name: re.sub(r"""[][(){}"']""", "", name).strip() for name in classes}
-    single = set(names.values())
-    separators = Counter(sign for text in single for sign in _SEPARATOR.findall(text))
-    for separator in sorted(separators, key=lambda sign: (-separators[sign], sign))[:5]:
-        lists = {
-            name: [it.strip() for it in text.split(separator)] for name, text in names.items() if separator in text
-        }
-        lists = {name: items for name, items in lists.items() if not (separator in ".-" and is_value(name))}
-        combined = [name for name, items in lists.items() if single.issuperset(items)]
-        # If no label stands alone, some stand first in one list and last in another.
-        moving = {items[0] for items in lists.values()} & {items[-1] for items in lists.values()}
-        if len(combined) >= max(2, len(lists) / 5) or (separator in "|;,+" and (combined or moving - {""})):
+    """Return the classes that are lists of labels, the clearest example first."""
+    bare_names = {name: _BRACKETS_AND_QUOTES.sub("", name).strip() for name in classes}
+    labels = set(bare_names.values())
+    separators = Counter(sign for text in labels for sign in _SEPARATOR.findall(text))
+    for separator in sorted(separators, key=lambda sign: (-separators[sign], sign))[:_MAX_SEPARATORS]:
+        lists = _split_names(bare_names, separator)
+        combined = [name for name, items in lists.items() if labels.issuperset(items)]
+        if separator in _LIST_SIGNS:
+            are_lists = bool(combined) or _have_item_at_both_ends(lists)
+        else:
+            are_lists = len(combined) >= max(_MIN_COMBINED, len(lists) / _COMBINED_ONE_IN)
+        if are_lists:
             return sorted(lists, key=lambda name: (name not in combined, len(name), name))
     return []
 
 
-def _censoring(survey: Survey) -> Finding | None:
-    """Find a time until an event beside a column that tells whether the event was seen. Either may be the label."""
-    label, origin = survey.label, survey.origin
-    if origin is None or not origin.label or (survey.schema and survey.schema.event):
+def _split_names(bare_names: dict[str, str], separator: str) -> dict[str, list[str]]:
+    """Return the items of each class that contains the separator. Numbers such as 1.2 and 1-2 are not lists."""
+    lists = {}
+    for name, text in bare_names.items():
+        if separator not in text or (separator in ".-" and is_value(name)):
+            continue
+        lists[name] = [item.strip() for item in text.split(separator)]
+    return lists
+
+
+def _have_item_at_both_ends(lists: dict[str, list[str]]) -> bool:
+    """Return whether an item begins one list and ends one. This shows labels even if none of them stands alone."""
+    firsts = {items[0] for items in lists.values()}
+    lasts = {items[-1] for items in lists.values()}
+    return any(firsts & lasts)
+
+
+def _one_column_for_each_class(survey: Survey) -> Finding | None:
+    """Find a label that is one of several one-hot columns, so that the others give it away.
+
+    Evidence: each row marks exactly one of three or more adjacent columns, among them the label.
+    Limits: it misses columns that are not adjacent, and tables in which some row marks none.
+    """
+    if survey.origin is None or len(survey.classes) != 2 or survey.options.column:
         return None
-    if _DURATION.fullmatch(words_of(label)) and len(survey.classes) > 5 and origin.contents[label].kind == "number":
-        times = origin.contents[label].numbers[origin.rows].ravel()
-        for column in (it for it in survey.columns if 2 <= it.distinct <= 3):
-            # A study that ends on one day gives the same time to all who had no event.
-            flags, ended = column.values[: len(times)], times == times.max()
-            is_cut = ended.mean() > 0.1 and any(np.mean((flags == it) == ended) > 0.97 for it in column.tally[0])
-            if is_cut or _EVENT.fullmatch(words_of(column.name)):
-                evidence = f"{label} seems to be a survival time, of which {column.name} tells whether it is censored"
-                advice = f"a regression does not learn censored times; for Cox's model and other ways, see {OTHER_DATA}"
-                return finding("survival", evidence, advice)
-    elif _EVENT.fullmatch(words_of(label)) and len(survey.classes) <= 3:
-        for column in survey.inputs:
-            if _DURATION.fullmatch(words_of(column.name)) and column.distinct > 5 and not column.is_date:
-                evidence = f"{column.name} seems to be the survival time until {label}, which is known only afterwards"
-                advice = f"for censored times, see {OTHER_DATA}, or add"
-                return finding("survival", evidence, advice, "--without", column.name)
-    return None
+    label = survey.label
+    candidates = {label, *(column.name for column in survey.columns)}
+    if survey.schema:
+        # The survey has only some columns of a wide table.
+        candidates.update(column.name for column in survey.schema.columns)
+    names = [name for name in survey.origin.contents if name in candidates]
+    if label not in names:
+        return None
+    columns = class_columns(survey.origin.contents, names, label)
+    if len(columns) <= 2 or not set(columns).isdisjoint(survey.options.without):
+        return None
+    evidence = f"{label} is one of {len(columns)} columns of which each example marks one ({listed(columns)})"
+    return finding("labels", evidence, "make them the classes with", "--label", "+".join(columns))

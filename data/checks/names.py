@@ -1,65 +1,115 @@
-"""Find persons or things that are named at the beginning of ids and file names, and have examples in both parts."""
+"""Find persons at the beginning of ids or file names, such as S10 in S10_3.png, who are on both sides of the split.
+
+A model can recognise such a person, so its score says little about new ones. `persons.py` finds those who have a column
+of their own.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.data.checks.closeness import MAX_GROUP_SHARE, MIN_GROUPS
-from fedbus.data.checks.survey import MIN_PAIRS, Survey, adjacent, finding, numbered
+from fedbus.data.checks.advice import finding
+from fedbus.data.checks.persons import MAX_GROUP_SHARE, MIN_GROUPS, MIN_SHARED, TELLING
+from fedbus.data.checks.survey import (
+    MIN_PAIRS,
+    Indices,
+    Survey,
+    adjacent,
+    chance_margin,
+    numbered,
+)
 from fedbus.data.findings import Finding
 from fedbus.data.tables.content import ID, UNIQUE_WORDS
 
 _PATTERNS = ("(.+?)[-_]", "(.+?[-_].+?)[-_]", "(.+?[-_].+?[-_].+?)[-_]", "(.+)[-_]")
 """Beginnings of names, the shortest first: a person's name comes before those of visits and images."""
 _MAX_NAME = 100
-"""Most characters of a name that are searched."""
+"""Most characters of a name that are searched, because the patterns are slow on long texts."""
+_TRIED_NAMES = 50
+"""A pattern must match half of this many names before it is applied to all."""
+_GROUPS_PER_CLASS = 2
+"""Fewest beginnings for each class. Many names begin with their class, which gives one."""
+_ALIKE = 0.7
+"""How much one person's inputs differ at most, relative to random pairs. It is lenient, as the name is evidence too."""
+
+
+class _Names(NamedTuple):
+    """One kind of name: what messages call it, the names in the sample, and the options that choose it."""
+
+    title: str
+    names: list[str]
+    options: tuple[str, ...] = ()
 
 
 def find_named_persons(survey: Survey) -> Iterator[Finding]:
-    """Find beginnings of names whose examples belong together, because their labels or their inputs are alike."""
+    """Yield at most one finding, unless users or a way to split were chosen already.
+
+    Evidence: many names share their beginning, and their examples have similar labels or inputs.
+    Limits: it misses persons later in a name, or without - or _ after them. It can mistake subclasses for persons.
+    """
     if survey.options.latest or survey.options.split or any(entry.user for entry in survey.entries):
         return
-    for subject, names, options in _names(survey):
+    for title, names, options in _kinds_of_names(survey):
         for pattern in _PATTERNS:
-            if (share := _shared(survey, names, re.compile(pattern))) >= 0.25:
-                yield finding(
-                    "persons",
-                    f"{share:.0%} of the checked held-out examples share the beginning of their {subject} with a "
-                    "training example, and such examples are alike",
-                    "if it names persons or things, hold out whole ones with",
-                    *(*options, "--user-pattern", pattern, *survey.merging),
+            groups = _groups_by_beginning(names, re.compile(pattern))
+            if groups is None or not _are_persons(survey, groups):
+                continue
+            is_held_out = survey.is_held_out[survey.sample]
+            share = np.isin(groups[is_held_out], groups[~is_held_out]).mean()
+            if share >= MIN_SHARED:
+                evidence = (
+                    f"{share:.0%} of the checked held-out examples share the beginning of their {title} with a "
+                    "training example, and such examples are alike"
                 )
+                advice = "if it names persons or things, hold out whole ones with"
+                yield finding("persons", evidence, advice, *options, "--user-pattern", pattern, *survey.new_split)
                 return
 
 
-def _names(survey: Survey) -> Iterator[tuple[str, list[str], tuple[str, ...]]]:
-    """Yield each kind of name, the names in the sample, and the options that choose this kind."""
-    if survey.origin is None and survey.parts[0].form.name == "images":
-        yield "file name", [survey.entries[at].source.rpartition("/")[2] for at in survey.sample], ()
+def _kinds_of_names(survey: Survey) -> Iterator[_Names]:
+    """Yield the file names of images, or each column that was left out because it names rows."""
+    if survey.origin is None and survey.has_images:
+        yield _Names("file name", [survey.entries[index].source.rpartition("/")[2] for index in survey.sample])
     origins = [part.origin for part in survey.parts if part.origin]
-    for column in survey.schema.left_out if survey.schema and origins else ():
-        if column.reason in (ID, UNIQUE_WORDS) and all(column.name in it.contents.table.columns for it in origins):
-            cells = np.concatenate([it.contents.table.columns[column.name][it.rows] for it in origins])
-            yield column.name, [*map(str, cells[survey.sample])], ("--user", column.name)
+    if not (survey.schema and origins):
+        return
+    for column in survey.schema.left_out:
+        if column.reason not in (ID, UNIQUE_WORDS):
+            continue
+        if all(column.name in origin.contents.table.columns for origin in origins):
+            cells = np.concatenate([origin.contents.table.columns[column.name][origin.rows] for origin in origins])
+            yield _Names(column.name, list(map(str, cells[survey.sample])), ("--user", column.name))
 
 
-def _shared(survey: Survey, names: Sequence[str], pattern: re.Pattern[str]) -> float:
-    """Return the share of held-out examples whose group has training examples, or 0 if the groups mean nothing."""
-    if np.mean([bool(pattern.match(name, 0, _MAX_NAME)) for name in names[:50]]) < 0.5:
-        return 0
-    groups = numbered([it[1] if (it := pattern.match(name, 0, _MAX_NAME)) else name for name in names])[0]
-    counts, held = np.bincount(groups), survey.held[survey.sample]
-    # Many names begin with their class.
-    fewest = max(MIN_GROUPS, 0 if survey.is_quantity else 2 * len(survey.classes))
-    if len(counts) < fewest or counts.max() > MAX_GROUP_SHARE * len(names):
-        return 0
-    places = adjacent(np.argsort(groups, kind="stable"))
-    pairs = survey.sample[places[groups[places[:, 0]] == groups[places[:, 1]]]]
+def _groups_by_beginning(names: Sequence[str], pattern: re.Pattern[str]) -> Indices | None:
+    """Return the index of each name's beginning, or None if most names do not fit the pattern."""
+    fits = [bool(pattern.match(name, 0, _MAX_NAME)) for name in names[:_TRIED_NAMES]]
+    if 2 * sum(fits) < len(fits):
+        return None
+    beginnings = []
+    for name in names:
+        match = pattern.match(name, 0, _MAX_NAME)
+        beginnings.append(match[1] if match else name)
+    groups, _ = numbered(beginnings)
+    return groups
+
+
+def _are_persons(survey: Survey, groups: Indices) -> bool:
+    """Return whether the sample falls into many small groups whose examples are alike."""
+    counts = np.bincount(groups)
+    if len(counts) < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * len(groups):
+        return False
+    if not survey.is_quantity and len(counts) < _GROUPS_PER_CLASS * len(survey.classes):
+        return False
+    neighbours = adjacent(np.argsort(groups, kind="stable"))
+    in_one_group = groups[neighbours[:, 0]] == groups[neighbours[:, 1]]
+    pairs = survey.sample[neighbours[in_one_group]]
     if len(pairs) < MIN_PAIRS:
-        return 0
-    is_alike = survey.explained(pairs) > 0.2 + 2 / np.sqrt(len(pairs))
-    is_alike = is_alike or np.median(survey.distances(pairs, adjacent(survey.sample))) < 0.7
-    return float(np.isin(groups[held], groups[~held]).mean()) if is_alike else 0
+        return False
+    if survey.explained(pairs) > TELLING + chance_margin(len(pairs)):
+        return True
+    return bool(np.median(survey.distances(pairs, adjacent(survey.sample))) < _ALIKE)

@@ -1,13 +1,13 @@
-"""Present examples, labels and split to the checks in one form, and measure how much pairs of examples differ.
+"""Give the data checks one view of prepared examples, whether they came from tables, arrays, texts or images.
 
-Most checks choose pairs, such as neighbours in time or in one column, and compare them with other pairs. This needs no
-model, and works alike for classes and quantities.
+Most checks choose pairs of examples, such as neighbours in time, and ask how alike they are. `Survey.explained`
+compares their labels, and `Survey.distances` their inputs. This needs no model, and works for classes and quantities
+alike. Pairs are arrays [n, 2] of the examples' indices.
 """
 
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -16,40 +16,46 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.checks.amounts import are_amounts
 from fedbus.data.examples import Examples
-from fedbus.data.findings import Finding
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
 from fedbus.data.tables.content import Content, may_be_time, series_of
-from fedbus.data.tables.table import Cells
-from fedbus.data.wording import one_line
+from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.table import Cells, Table
 
 Numbers = NDArray[np.float64]
 Indices = NDArray[np.int64]
+Mask = NDArray[np.bool]
 SAMPLE = 2_000
-"""Examples that a check looks at, or one in 25 if that is more. The split is always judged with all of them."""
+"""Examples that a check looks at, so that it takes little time beside the preparation."""
+_SAMPLE_ONE_IN = 25
+"""The sample grows with large data, so that it still contains several examples of one person."""
 MIN_PAIRS = 15
-"""Fewest pairs from which a check concludes anything."""
-_MAX_COLUMNS, _MAX_SERIES = 200, 8
-"""Most named columns that are checked one by one, and most of a long series such as pixels."""
+"""Fewest pairs from which a check concludes anything. Fewer often agree by chance."""
+_MIN_EXPECTED_DIFFERENCES = 5
+"""Fewest pairs that chance must give different classes. Pairs that nearly all have one class would agree anyway."""
+_USUAL_QUANTILES = (0.01, 0.99)
+"""A quantity is clipped to these quantiles. Two outliers in one pair would otherwise seem to explain much."""
+_MAX_CATEGORY_VALUES = 10
+"""Numbers with up to this many distinct values, such as ratings, count as categories. Others are measurements."""
+
+# These limits keep the check of wide data fast.
+_MAX_COLUMNS = 200
+"""Most numeric inputs that are checked one by one."""
+_MAX_SERIES = 8
+"""Most inputs that are checked among those with numbered names, such as pixel0, pixel1 and so on."""
+_MAX_LEFT_OUT = 64
+"""Most checked columns that are not inputs."""
 _SKETCH = 64
 """Most input values by which two examples are compared."""
-_MEASURED = 10
-"""Numbers with more distinct values than this are measurements, and others are like categories."""
-_MANY_CLASSES, _WHOLE = 20, re.compile(r"-?[0-9]{1,30}")
+_PROBES = 200
+"""Most pairs, or examples, of which many inputs are compared at once."""
+
+_SECOND_SOURCE = 1 << 40
+"""Added to the rows of a second source, so that they come after all rows of the first."""
 _TIME_NAME = re.compile(
     r"\b(t|ts|time|timestamp|date|datetime|year|yr|quarter|datum|jahr|month|week|day|hour|period|step)\b"
 )
-
-
-def finding(kind: str, evidence: str, advice: str, *options: str, doubtful: bool = True) -> Finding:
-    """Return a finding whose advice ends with the options, quoted for a shell."""
-    advice = f"{advice} {shlex.join(options)}".rstrip()
-    return Finding(kind=kind, evidence=one_line(evidence), advice=one_line(advice), options=options, doubtful=doubtful)
-
-
-def repeated(flag: str, values: Sequence[str]) -> list[str]:
-    """Return the arguments that pass an option once for each value."""
-    return [part for value in values for part in (flag, value)]
 
 
 def words_of(name: str) -> str:
@@ -58,14 +64,42 @@ def words_of(name: str) -> str:
 
 
 def numbered(items: Sequence[Any]) -> tuple[Indices, list[Any]]:
-    """Return the index of each item among the distinct ones, and these."""
-    index = {item: at for at, item in enumerate(dict.fromkeys(items))}
+    """Return the index of each item among the distinct items, and the distinct items in order of appearance."""
+    index = {item: number for number, item in enumerate(dict.fromkeys(items))}
     return np.fromiter(map(index.__getitem__, items), np.int64, len(items)), list(index)
 
 
 def adjacent(order: Indices) -> Indices:
     """Return the pairs [n - 1, 2] of examples that follow each other."""
     return np.column_stack([order[:-1], order[1:]])
+
+
+def chance_margin(pairs: int) -> float:
+    """Return the share of the label that so many pairs can explain by chance: about two standard errors."""
+    return float(2 / np.sqrt(pairs))
+
+
+def typical_distance(distances: Numbers) -> float:
+    """Return the median of `Survey.distances`. A single input gives 1, because the file may be sorted by it."""
+    return float(distances[len(distances) // 2]) if len(distances) > 1 else 1
+
+
+class Tally(NamedTuple):
+    """Distinct values in ascending order, with the count of each."""
+
+    values: Numbers
+    counts: Indices
+
+
+class _Place(NamedTuple):
+    """Where a value is in the source: its column, and its position if the cells of that column are arrays."""
+
+    column: str
+    position: int | None = None
+
+    @property
+    def name(self) -> str:
+        return self.column if self.position is None else f"{self.column}[{self.position}]"
 
 
 class Neighbours(NamedTuple):
@@ -81,8 +115,9 @@ class Column:
     """A column of the source, or one position of an array.
 
     Attributes:
+        content: the whole column as it was read, with the kind of its cells.
         values: the number of each example, or the index of its word, with infinity for a gap.
-        left_out: why it is no input, or an empty text.
+        left_out: why the model does not get this column, or an empty text for an input.
     """
 
     survey: Survey
@@ -96,34 +131,54 @@ class Column:
         """The neighbours in the sample. Words have no order, so `all` has only their equal pairs."""
         sample = self.survey.sample
         order = sample[np.argsort(self.values[sample], kind="stable")]
-        order = order[np.isfinite(self.values[order])] if self.left_out else order
-        pairs, values = adjacent(order), self.values[order]
+        # A model can learn from the gaps of an input, so only other columns lose theirs.
+        if self.left_out:
+            order = order[np.isfinite(self.values[order])]
+        pairs = adjacent(order)
+        values = self.values[order]
         same = values[1:] == values[:-1]
         equal = pairs.compress(same, axis=0)
         return Neighbours(equal if self.content.kind == "words" else pairs, equal, pairs.compress(~same, axis=0))
 
     @cached_property
-    def tally(self) -> tuple[Numbers, Indices]:
-        """The distinct values in the sample, ascending, and their counts."""
+    def tally(self) -> Tally:
+        """The distinct values in the sample, without gaps."""
         values = self.values[self.survey.sample]
-        return np.unique(values[np.isfinite(values)], return_counts=True)
+        return Tally(*np.unique(values[np.isfinite(values)], return_counts=True))
 
     @property
     def distinct(self) -> int:
         """Number of distinct values in the sample."""
-        return len(self.tally[0])
+        return len(self.tally.values)
+
+    @property
+    def has_usual_value(self) -> bool:
+        """Whether more than half of the sample has one value."""
+        return bool(2 * self.tally.counts.max(initial=0) > len(self.survey.sample))
+
+    @property
+    def is_in_array(self) -> bool:
+        """Whether it is one position of an array, which no option can name."""
+        return self.content.numbers.ndim > 1
+
+    @property
+    def is_measurement(self) -> bool:
+        """Whether it has too many distinct numbers to be a category."""
+        return self.content.kind == "number" and self.distinct > _MAX_CATEGORY_VALUES
 
     @cached_property
     def explained(self) -> float:
         """Share of the label's variation that this column explains alone."""
-        return self.survey.explained(self.neighbours.equal if self.distinct <= _MEASURED else self.neighbours.all)
+        if self.distinct <= _MAX_CATEGORY_VALUES:
+            return self.survey.explained(self.neighbours.equal)
+        return self.survey.explained(self.neighbours.all)
 
     @cached_property
     def is_date(self) -> bool:
         """Whether it has dates or Unix times."""
-        return self.content.kind == "date" or (
-            self.distinct > 0 and may_be_time(Content(self.content.kind, self.tally[0]))
-        )
+        if self.content.kind == "date":
+            return True
+        return self.distinct > 0 and may_be_time(Content(self.content.kind, self.tally.values))
 
     @cached_property
     def is_time(self) -> bool:
@@ -132,38 +187,65 @@ class Column:
 
 
 class Survey:
-    """The examples of all parts, in one sequence.
+    """The training examples followed by the held-out ones, indexed as one sequence.
 
     Attributes:
-        held: whether each example is held out.
-        merging: the option that divides the examples anew, if the parts come from separate sources.
-        has_amounts: whether the classes are many numbers of unequal frequency. They are checked as a quantity.
+        origin: the table that the training examples were read from, if any. It may list texts or images.
+        schema: the encoding of that table's columns, if these are the model's inputs.
+        entries: the source, label and user of each example.
+        is_held_out: whether each example is held out.
+        new_split: options that advice on the split must add, if the parts come from separate sources.
+        has_amounts: whether the classes seem to be amounts. They are then checked as a quantity.
         labels: the quantity of each example, or the index of its class in `classes`.
-        sample: indices of random examples, in random order.
         label: name of the label for messages.
+        shuffled: the indices of all examples, in a random order that is the same each time.
+        sample: the beginning of `shuffled`.
     """
 
     def __init__(self, parts: Sequence[Examples], options: SourceOptions) -> None:
-        is_fraction = isinstance(options, Preparation) and isinstance(options.held_out, float)
-        self.merging = () if is_fraction else ("--held-out", str(HELD_OUT_SHARE))
-        self.parts, self.options, self.origin, self.schema = parts, options, parts[0].origin, parts[0].table
+        self.parts = parts
+        self.options = options
+        self.origin = parts[0].origin
+        self.schema = parts[0].table
         self.entries = [entry for part in parts for entry in part.entries]
-        self.held = np.arange(len(self.entries)) >= len(parts[0])
-        ids, self.classes = numbered([entry.label or "" for entry in self.entries])
-        kind, counts = self.schema and self.schema.label.type, np.bincount(ids)
-        self.has_amounts = kind == "classes" and not options.predict and are_amounts(self.classes, counts)
-        self.is_quantity = kind == "quantity" or self.has_amounts
-        self.labels: NDArray[Any] = np.array(self.classes, float)[ids] if self.is_quantity else ids
-        self.label = (self.origin and self.origin.label) or "the label"
-        self.shuffled = np.random.default_rng(1).permutation(len(ids))
-        self.sample = self.shuffled[: max(SAMPLE, len(ids) // 25)]
+
+        self.is_held_out = np.arange(len(self.entries)) >= len(parts[0])
+        is_fraction = isinstance(options, Preparation) and isinstance(options.held_out, float)
+        self.new_split = () if is_fraction else ("--held-out", str(HELD_OUT_SHARE))
+
+        class_ids, self.classes = numbered([entry.label or "" for entry in self.entries])
+        label_type = self.schema.label.type if self.schema else None
+        classes_are_guessed = label_type == "classes" and not options.predict
+        self.has_amounts = classes_are_guessed and are_amounts(self.classes, np.bincount(class_ids))
+        self.is_quantity = label_type == "quantity" or self.has_amounts
+        self.labels: NDArray[Any] = np.array(self.classes, float)[class_ids] if self.is_quantity else class_ids
+        self.label = self.origin.label if self.origin and self.origin.label else "the label"
+
+        self.shuffled = np.random.default_rng(1).permutation(len(self.entries))
+        self.sample = self.shuffled[: max(SAMPLE, len(self.entries) // _SAMPLE_ONE_IN)]
+
+    @property
+    def held_out_sample(self) -> Indices:
+        """The held-out examples in the sample."""
+        return self.sample[self.is_held_out[self.sample]]
+
+    @property
+    def has_images(self) -> bool:
+        """Whether the examples are images."""
+        return self.parts[0].form.name == "images"
 
     def examples(self, indices: Indices) -> NDArray[Any]:
-        """Return the values of some examples."""
-        first, last, held = self.parts[0].values, self.parts[-1].values, self.held[indices]
-        found = first[np.where(held, 0, indices)]
-        found[held] = last[indices[held] - len(first)]
-        return found
+        """Return the values that a model gets for some examples, from whichever part has them."""
+        training = self.parts[0].values
+        held_out = self.parts[-1].values
+        is_held_out = self.is_held_out[indices]
+        values = training[np.where(is_held_out, 0, indices)]
+        values[is_held_out] = held_out[indices[is_held_out] - len(training)]
+        return values
+
+    def by_label(self, indices: Indices) -> Indices:
+        """Sort examples by their label."""
+        return indices[np.argsort(self.labels[indices], kind="stable")]
 
     def explained(self, pairs: Indices) -> float:
         """Return 1 if both examples of each pair have the same label, and about 0 if they differ as by chance.
@@ -175,38 +257,45 @@ class Survey:
         labels = self.labels[pairs]
         if self.is_quantity:
             labels = labels.clip(*self._usual_range)
-            differing, chance = np.square(labels[:, 0] - labels[:, 1]).mean(), 2 * labels.var()
+            differing = np.square(labels[:, 0] - labels[:, 1]).mean()
+            chance = 2 * labels.var()
         else:
             differing = np.count_nonzero(labels[:, 0] != labels[:, 1]) / len(pairs)
             chance = 1 - np.square(np.bincount(labels.ravel()) / labels.size).sum()
-            # Pairs that nearly all have one class would agree anyway.
-            chance = chance if chance * len(pairs) >= 5 else 0
+            if chance * len(pairs) < _MIN_EXPECTED_DIFFERENCES:
+                return 0.0
         return float(1 - differing / chance) if chance > 0 else 0.0
 
     @cached_property
     def _usual_range(self) -> tuple[float, float]:
-        """The range of a quantity without its outliers. Two of them in one pair would seem to explain much."""
-        low, high = np.quantile(self.labels[self.sample], [0.01, 0.99])
+        """The range of a quantity without its outliers."""
+        low, high = np.quantile(self.labels[self.sample], _USUAL_QUANTILES)
         return (low, high) if low < high else (-np.inf, np.inf)
 
     def distances(self, pairs: Indices, others: Indices, *, without: Sequence[Column] = ()) -> Numbers:
         """Return how much each measured input differs within `pairs`, as a multiple of its difference within `others`.
 
         The result is in ascending order. Categories do not count, because sorting a file makes them equal too.
+        Images are compared by some of their pixels. If there is nothing to compare, the result is a single 1.
         """
-        columns = [it for it in self.inputs[:_SKETCH] if it.content.kind == "number" and it.distinct > _MEASURED]
-        columns = [column for column in columns if column not in without]
-
-        def differences(pairs: Indices) -> Numbers:
-            chosen = pairs[:: len(pairs) // 200 + 1].ravel()
-            values = np.array([it.values[chosen] for it in columns]).T if columns else sketch_of(self.examples(chosen))
-            values = np.where(np.isfinite(values), values, 0.0)
-            return np.asarray(np.abs(values[::2] - values[1::2]).mean(axis=0))
-
-        if not (len(pairs) and len(others) and (columns or self.parts[0].form.name == "images")):
+        measurements = [column for column in self.inputs[:_SKETCH] if column.is_measurement]
+        columns = [column for column in measurements if column not in without]
+        can_compare = bool(columns) or self.has_images
+        if not (can_compare and len(pairs) and len(others)):
             return np.ones(1)
-        near, far = differences(pairs), differences(others)
+        near = self._mean_differences(pairs, columns)
+        far = self._mean_differences(others, columns)
         return np.sort(near[far > 0] / far[far > 0]) if far.any() else np.ones(1)
+
+    def _mean_differences(self, pairs: Indices, columns: Sequence[Column]) -> Numbers:
+        """Return the mean absolute difference within pairs for each column, or without columns, for some pixels."""
+        chosen = pairs[:: len(pairs) // _PROBES + 1].ravel()
+        if columns:
+            values = np.array([column.values[chosen] for column in columns]).T
+        else:
+            values = sketch_of(self.examples(chosen))
+        values = np.where(np.isfinite(values), values, 0.0)
+        return np.asarray(np.abs(values[::2] - values[1::2]).mean(axis=0))
 
     @cached_property
     def positions(self) -> Indices:
@@ -215,13 +304,17 @@ class Survey:
         if len(origins) < len(self.parts):
             sources = [entry.source for entry in self.entries]
             return np.argsort(sorted(range(len(sources)), key=sources.__getitem__))
-        first, places = origins[0].contents.table, []
+        first = origins[0].contents.table
+        places = []
         for origin in origins:
             table = origin.contents.table
-            # A site divides the rows of one file into two tables.
-            is_one_file = table.source == first.source and not table.files
-            offset = 0 if table is first else 1 << 40
-            places.append(table.row_numbers[origin.rows] if is_one_file else origin.rows + offset)
+            if table.source == first.source and not table.files:
+                # A site divides the rows of one file into two tables, which keep the file's row numbers.
+                places.append(table.row_numbers[origin.rows])
+            elif table is first:
+                places.append(origin.rows)
+            else:
+                places.append(origin.rows + _SECOND_SOURCE)
         return np.concatenate(places)
 
     @cached_property
@@ -232,78 +325,98 @@ class Survey:
     @cached_property
     def columns(self) -> list[Column]:
         """The columns of the source, except the label and its event, the users, and the texts or images."""
-        if (origin := self.origin) is None:
+        if self.origin is None:
             return []
+        contents = self.origin.contents
+        reasons = self._reasons_to_leave_out(self.origin)
+        left_out = [name for name, reason in reasons.items() if reason]
+        other_places = [_Place(name) for name in left_out if _is_worth_reading(contents.table, name)]
+        columns = []
+        for place in (*self._checked_inputs(), *other_places[:_MAX_LEFT_OUT]):
+            values = self._values(place)
+            if len(values):
+                columns.append(Column(self, place.name, contents[place.column], values, reasons[place.column]))
+        return columns
+
+    def _reasons_to_leave_out(self, origin: Origin) -> dict[str, str]:
+        """Return `Column.left_out` for each column that has no special role."""
         table = origin.contents.table
-        taken = (origin.label, origin.subject, self.options.user or table.user, self.schema and self.schema.event)
-        reasons = {name: "no input" for name in table.columns if name not in taken}
+        event = self.schema.event if self.schema else None
+        with_role = (origin.label, origin.subject, self.options.user or table.user, event)
+        reasons = {name: "no input" for name in table.columns if name not in with_role}
         if self.schema:
             reasons |= {column.name: column.reason for column in self.schema.left_out if column.name in reasons}
             reasons |= {column.name: "" for column in self.schema.columns}
-        others = [name for name, why in reasons.items() if why and table.columns[name].shape == (len(table),)]
-        # Ids that never recur show nothing, and reading them takes long.
-        others = [name for name in others if not (words_of(name).endswith("id") and _is_unique(table.cells(name)))]
-        chosen = [*self._chosen_inputs(), *((name, None) for name in others[:_SKETCH])]
-        return [
-            Column(self, name if at is None else f"{name}[{at}]", origin.contents[name], values, reasons[name])
-            for name, at in chosen
-            if len(values := self._values(name, at))
-        ]
+        return reasons
 
-    def _chosen_inputs(self) -> Iterator[tuple[str, int | None]]:
-        """Yield the inputs with their positions in arrays. Of too many, yield those that follow the label best."""
-        places: dict[str, tuple[str, int | None]] = {}
-        for column in self.schema.columns if self.schema else ():
+    def _checked_inputs(self) -> Iterator[_Place]:
+        """Yield the inputs, categories first. If there are too many numbers, yield those that follow the label best."""
+        if self.schema is None:
+            return
+        numbers: list[_Place] = []
+        for column in self.schema.columns:
             if column.type == "category":
-                yield column.name, None
+                yield _Place(column.name)
             elif column.type == "number" and column.width > 1:
-                places |= {f"{column.name}[{at}]": (column.name, at) for at in range(column.width)}
+                numbers += [_Place(column.name, position) for position in range(column.width)]
             else:
-                places[column.name] = column.name, None
+                numbers.append(_Place(column.name))
+        places = {place.name: place for place in numbers}
         series = {name for group in series_of(places).values() for name in group}
         names = list(places)
         if series or len(names) > _MAX_COLUMNS:
-            some = self.sample[:200]
-            values = self.examples(some[np.argsort(self.labels[some], kind="stable")]).astype(float)
-            noise = (np.square(np.diff(values, axis=0)).mean(axis=0) + 1e-9) / (values.var(axis=0) + 1e-12)
-            names.sort(key=dict(zip(self.parts[0].columns, noise.tolist(), strict=True)).__getitem__)
+            names.sort(key=self._noise_by_input().__getitem__)
         yield from [places[name] for name in names if name not in series][:_MAX_COLUMNS]
         yield from [places[name] for name in names if name in series][:_MAX_SERIES]
 
-    def _values(self, name: str, at: int | None) -> Numbers:
-        """Return the values of a column in all parts, or none if a part lacks it."""
-        words: Sequence[Any] = ()
-        found, contents = [], None
-        for origin in (part.origin for part in self.parts):
-            if origin is None or name not in origin.contents.table.columns:
+    def _noise_by_input(self) -> dict[str, float]:
+        """Return how much each input varies between examples with similar labels, relative to its whole variance."""
+        values = self.examples(self.by_label(self.sample[:_PROBES])).astype(float)
+        between_neighbours = np.square(np.diff(values, axis=0)).mean(axis=0)
+        # The two small terms give a constant input a large ratio, so that it ranks last.
+        noise = (between_neighbours + 1e-9) / (values.var(axis=0) + 1e-12)
+        return dict(zip(self.parts[0].columns, noise.tolist(), strict=True))
+
+    def _values(self, place: _Place) -> Numbers:
+        """Return `Column.values` for all parts, or an empty array if a part lacks the column."""
+        earlier_words: Sequence[Any] = ()
+        by_part = []
+        contents = None
+        for part in self.parts:
+            origin = part.origin
+            if origin is None or place.column not in origin.contents.table.columns:
                 return np.empty(0)
+            # Parts that come from one table share its numbers.
             if origin.contents is not contents:
                 contents = origin.contents
-                if contents[name].kind == "words" and (cells := contents[name].cells):
-                    ids = numbered([*words, *cells.values])[0][len(words) :] if words else np.arange(len(cells.values))
-                    numbers, words = cells.spread(ids.astype(float)), cells.values
+                content = contents[place.column]
+                if content.kind == "words" and content.cells:
+                    numbers = _word_indices(content.cells, earlier_words)
+                    earlier_words = content.cells.values
                 else:
-                    numbers = contents[name].numbers.reshape(contents[name].rows, -1)[:, at or 0]
-            found.append(numbers[origin.rows])
-        values = np.concatenate(found, dtype=float)
+                    numbers = content.numbers.reshape(content.rows, -1)[:, place.position or 0]
+            by_part.append(numbers[origin.rows])
+        values = np.concatenate(by_part, dtype=float)
         values[np.isnan(values)] = np.inf
         return values
 
 
-def are_amounts(classes: Sequence[str], counts: Indices) -> bool:
-    """Return whether classes are whole numbers of unequal frequency: many, far apart, or peaking in the middle."""
-    if len(counts) <= _MEASURED or not all(map(_WHOLE.fullmatch, classes)):
+def _word_indices(cells: Cells, earlier_words: Sequence[Any]) -> Numbers:
+    """Return the index of each row's word. A word that an earlier table has too keeps its index from there."""
+    if not earlier_words:
+        return cells.spread(np.arange(len(cells.values), dtype=float))
+    indices, _ = numbered([*earlier_words, *cells.values])
+    return cells.spread(indices[len(earlier_words) :].astype(float))
+
+
+def _is_worth_reading(table: Table, name: str) -> bool:
+    """Return whether a left-out column may show something. Ids that never recur do not, and are slow to read."""
+    if table.columns[name].shape != (len(table),):
         return False
-    numbers = np.array(classes, float)
-    are_apart = np.ptp(numbers) > 3 * len(numbers)
-    if counts.max() <= 20 * counts.min():
-        return bool(are_apart and np.median(counts) == 1)
-    low, middle, high = (part.mean() for part in np.array_split(counts[np.argsort(numbers)], 3))
-    return bool(len(counts) > _MANY_CLASSES or are_apart or middle > 1.5 * max(low, high))
-
-
-def _is_unique(cells: object) -> bool:
-    return isinstance(cells, Cells) and len(cells.values) == cells.filled
+    if not words_of(name).endswith("id"):
+        return True
+    cells = table.cells(name)
+    return not isinstance(cells, Cells) or len(cells.values) != cells.filled
 
 
 def sketch_of(examples: NDArray[Any]) -> NDArray[Any]:

@@ -1,0 +1,26 @@
+"""Build the finding of a data check, with advice that can be pasted into `fedbus data prepare`."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+
+from fedbus.data.findings import Finding
+from fedbus.data.wording import one_line
+
+MAX_NAMED = 12
+"""Most columns or codes in one piece of advice. A longer command is hard to read."""
+
+
+def finding(kind: str, evidence: str, advice: str, *options: str, doubtful: bool = True) -> Finding:
+    """Return a finding whose advice ends with the options, quoted for a shell.
+
+    `doubtful` says whether the fault makes the scores of a run doubtful, rather than only weakening its model.
+    """
+    advice = f"{advice} {shlex.join(options)}".rstrip()
+    return Finding(kind=kind, evidence=one_line(evidence), advice=one_line(advice), options=options, doubtful=doubtful)
+
+
+def repeated(flag: str, values: Sequence[str]) -> list[str]:
+    """Return the arguments that pass an option once for each value."""
+    return [part for value in values for part in (flag, value)]

@@ -1,0 +1,222 @@
+"""Find codes for missing values among numbers, such as -9, 999, or a blood pressure of 0."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.data.checks.advice import MAX_NAMED, finding, repeated
+from fedbus.data.checks.survey import (
+    Column,
+    Indices,
+    Numbers,
+    Survey,
+)
+from fedbus.data.findings import Finding
+from fedbus.data.tables.table import as_text
+from fedbus.data.wording import listed
+
+_USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
+"""Numbers that questionnaires use as codes, such as 97, 98, 99, 777, 888 and -999.9."""
+_MAX_ADJACENT_CODES = 3
+"""Most codes at one end of a column, such as 97 for "refused", 98 for "unknown" and 99 for "no answer"."""
+_MIN_ROWS_PER_CODE = 3
+_RAREST_ONE_IN = 100
+"""A code needs this many rows, and one row in this many. Rarer values are taken for outliers."""
+_MANY_VALUES = 15
+"""Fewest distinct other values that show a measurement. A short scale can have uneven steps."""
+_MAX_SHARE = 0.5
+"""An arbitrary number in more of the rows than this is the column's usual value, and not a code."""
+_MAX_ZERO_SHARE = 0.4
+_MAX_CONFIRMED_ZERO_SHARE = 0.6
+"""The same for 0, which is often a real amount, and for 0 if it is a code in another column."""
+_ONE_DEVIATION = np.array([0.16, 0.5, 0.84])
+"""Quantiles of the median and of one standard deviation to each side, which outliers do not move."""
+_ZERO_DEVIATIONS = 4
+"""Deviations between 0 and the median from which 0 is implausible as a measurement."""
+_ZERO_STEPS = 4
+_USUAL_CODE_STEPS = 3
+_NEGATIVE_STEPS = 2
+"""Distance that a code needs, in steps between the other values. The likelier a number is real, the more it needs."""
+_SPIKE = 5
+"""A negative number that continues the scale is a code if it is this many times as frequent as the next value."""
+_USUAL_CODE_PARTS = 3
+"""A usual code lies further out than one part in this many of the range, so that an age of 99 is not a code."""
+_FAR_RANGES = 2
+"""Any other number lies this many ranges away, because its distance is the only evidence."""
+_FEW_CODES = 3
+"""Up to this many codes are advised with their columns. With more, `--gap-code -9` for all columns is shorter."""
+
+
+class _Code(NamedTuple):
+    column: Column
+    value: float
+
+    @property
+    def share(self) -> float:
+        """Share of all examples that have this code."""
+        return float(np.mean(self.column.values == self.value))
+
+
+def find_codes(survey: Survey) -> Iterator[Finding]:
+    """Yield at most one finding, on the codes in all numeric inputs and in a quantity to predict.
+
+    Evidence: a frequent value lies far outside the other values of its column. A value that is clearly a code in one
+    column needs less evidence in the others.
+    Limits: it misses codes within or near the range, such as 9 on a scale to 7. It is wrong about a real 0 or a real
+    cap that lies far from all other values.
+    """
+    numeric = [column for column in survey.inputs if column.content.kind == "number"]
+    columns = [column for column in numeric if not column.is_date]
+    if survey.is_quantity and survey.origin:
+        columns.append(Column(survey, survey.label, survey.origin.contents[survey.label], survey.labels, ""))
+    clear_codes = [code for column in columns for code in _codes_in(column, confirmed=set())]
+    if not clear_codes:
+        return
+    confirmed = {code.value for code in clear_codes}
+    codes = [code for column in columns for code in _codes_in(column, confirmed)]
+    if not codes:
+        return
+    options = repeated("--gap-code", _option_values(codes, columns, survey.label))
+    if not survey.options.gaps:
+        options += ["--gaps", "fill"]
+    # Codes among the inputs weaken a model, but only codes in the label falsify its score.
+    is_in_label = any(code.column.name == survey.label for code in codes)
+    evidence = _evidence(codes, clear_codes)
+    yield finding("codes", evidence, "if that means a missing value, add", *options, doubtful=is_in_label)
+
+
+def _evidence(codes: Sequence[_Code], clear_codes: Sequence[_Code]) -> str:
+    """Describe the most frequent code among the columns with a clear one, and name the other columns."""
+    clear_columns = {code.column for code in clear_codes}
+    candidates = [code for code in codes if code.column in clear_columns]
+    example = max(candidates, key=lambda code: code.share)
+    column = example.column
+    gaps = [np.inf, *(code.value for code in clear_codes)]
+    rest = column.values[~np.isin(column.values, gaps)]
+    evidence = (
+        f"{column.name} is {_text(example.value)} in {example.share:.0%} of the examples, and otherwise "
+        f"{rest.min():g} to {rest.max():g}"
+    )
+    others = dict.fromkeys(code.column.name for code in codes if code.column is not column)
+    if others:
+        evidence += f" (likewise {listed(others)})"
+    return evidence
+
+
+def _option_values(codes: Sequence[_Code], columns: Sequence[Column], label: str) -> list[str]:
+    """Return the values for `--gap-code`. One without a column applies to all inputs, but not to the label."""
+
+    def is_always_code(value: float) -> bool:
+        return all(_Code(column, value) in codes for column in columns if value in column.tally.values)
+
+    texts = []
+    for column, value in codes:
+        name = column.name.rpartition("[")[0] if column.is_in_array else column.name
+        needs_column = len(codes) <= _FEW_CODES or value == 0 or name == label
+        if needs_column or not is_always_code(value):
+            texts.append(f"{name}={_text(value)}")
+        else:
+            texts.append(f"{value:.7g}")
+    return list(dict.fromkeys(texts))[:MAX_NAMED]
+
+
+def _text(code: float) -> str:
+    """Return a code as it was written, also if it was stored as float32."""
+    was_float32 = not code.is_integer() and float(np.float32(code)) == code
+    return str(as_text(np.float32(code) if was_float32 else code))
+
+
+def _codes_in(column: Column, confirmed: set[float]) -> Iterator[_Code]:
+    """Yield the codes among a column's smallest values, then among its largest. `confirmed` are codes elsewhere."""
+    values, counts = column.tally
+    for is_low in (True, False):
+        for size in range(_MAX_ADJACENT_CODES, 0, -1):
+            if len(values) - size < 2:
+                continue
+            suspects = values[:size].tolist()
+            rows = int(counts[:size].sum())
+            is_confirmed = confirmed.issuperset(suspects)
+            fewest_rows = max(_MIN_ROWS_PER_CODE * size, len(column.survey.sample) / _RAREST_ONE_IN)
+            if rows < fewest_rows and not is_confirmed:
+                continue
+            end = _End(suspects, rows, values[size:], counts[size:], is_low, is_confirmed)
+            if end.has_codes():
+                yield from (_Code(column, value) for value in suspects)
+                values = end.rest
+                counts = end.rest_counts
+        values = values[::-1]
+        counts = counts[::-1]
+
+
+@dataclass
+class _End:
+    """The outermost values at one end of a column.
+
+    Attributes:
+        suspects: the values that may be codes, the outermost first.
+        rows: the number of sampled rows that have one of them.
+        rest, rest_counts: the other distinct values, the nearest first, and the rows of each.
+        is_low: whether the suspects are the smallest values.
+        is_confirmed: whether all suspects are clearly codes in some column.
+    """
+
+    suspects: list[float]
+    rows: int
+    rest: Numbers
+    rest_counts: Indices
+    is_low: bool
+    is_confirmed: bool
+
+    def __post_init__(self) -> None:
+        self.distance = abs(self.rest[0] - self.suspects[-1])
+        self.rest_range = abs(self.rest[-1] - self.rest[0])
+        self.share = self.rows / (self.rows + self.rest_counts.sum())
+        self.is_single_beside_many = len(self.suspects) == 1 and len(self.rest) >= _MANY_VALUES
+
+    def has_codes(self) -> bool:
+        """Judge the suspects by the one rule that applies to such numbers."""
+        if self.is_low and self.suspects == [0]:
+            return self._is_impossible_zero()
+        if self.is_low and self.suspects[-1] < 0 <= self.rest[0]:
+            return self._are_negative_codes()
+        if self.is_confirmed or all(_USUAL_CODE.fullmatch(_text(value)) for value in self.suspects):
+            return self._are_usual_codes()
+        return self._is_distant_code()
+
+    def _is_impossible_zero(self) -> bool:
+        """Accept 0 below a narrow bell of measurements, but not below amounts that spread widely."""
+        if not self.is_single_beside_many or self.distance <= _ZERO_STEPS * np.median(np.diff(self.rest)):
+            return False
+        if self.is_confirmed:
+            return bool(self.share < _MAX_CONFIRMED_ZERO_SHARE)
+        ranks = _ONE_DEVIATION * self.rest_counts.sum()
+        low, median, high = self.rest[np.searchsorted(self.rest_counts.cumsum(), ranks)]
+        deviation = (high - low) / 2
+        is_far = median > _ZERO_DEVIATIONS * deviation and self.distance > deviation
+        return bool(is_far and self.share < _MAX_ZERO_SHARE)
+
+    def _are_negative_codes(self) -> bool:
+        """Accept a column's only negative numbers, unless they merely begin a scale such as -1, 0, 1."""
+        is_apart = self.distance > _NEGATIVE_STEPS * (self.rest[1] - self.rest[0])
+        is_spike = self.is_single_beside_many and self.rows > _SPIKE * self.rest_counts[0]
+        if not (is_apart or is_spike):
+            return False
+        if all(value.is_integer() for value in self.suspects):
+            return True
+        # Standardising a column of mostly zeros turns these into one negative fraction.
+        return bool(self.distance > self.rest_range and self.share < _MAX_SHARE)
+
+    def _are_usual_codes(self) -> bool:
+        """Accept numbers such as 99, unless the other values come close to them."""
+        mean_step = np.abs(np.diff(self.rest)).mean()
+        return bool(self.distance > max(self.rest_range / _USUAL_CODE_PARTS, _USUAL_CODE_STEPS * mean_step))
+
+    def _is_distant_code(self) -> bool:
+        """Accept any single number, such as 65535, that is very far from a measurement."""
+        is_far = self.distance > _FAR_RANGES * self.rest_range
+        return bool(self.is_single_beside_many and is_far and self.share < _MAX_SHARE)

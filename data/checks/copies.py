@@ -1,0 +1,74 @@
+"""Find held-out examples that are exact copies of training examples, which a model can score on from memory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from fedbus.data.checks.advice import finding
+from fedbus.data.checks.survey import (
+    Indices,
+    Mask,
+    Survey,
+    sketch_of,
+)
+from fedbus.data.findings import Finding
+
+_PROBES = 400
+"""Most held-out examples that are looked up. At `_MIN_SHARE`, about 20 of them are copies."""
+_MIN_SHARE = 0.05
+"""Share of the held-out examples from which copies change a score visibly. Most published data have a few."""
+_MIN_COPIES = 4
+"""Fewest copies, because one or two already exceed `_MIN_SHARE` in a small dataset."""
+_MIN_SAME_LABEL = 0.7
+"""Share of the equal examples that must have equal labels. It allows for some copies that were labelled anew."""
+_MANY_INPUTS = 15
+"""With fewer inputs, filling gaps can make different rows equal, so rows with gaps do not count."""
+_MAX_CHANCE = 0.01
+"""A row counts as copied if chance alone would put fewer than this many equal rows into the training data."""
+
+
+def find_copies(survey: Survey) -> Iterator[Finding]:
+    """Find copies of training examples among the held-out ones.
+
+    Evidence: inputs and label are equal. In a table, the rows must also be too unusual to be equal by chance.
+    Limits: it misses copies with any edit, and copies in tables with few possible rows. It treats columns as
+    independent, so it can be wrong where they follow from each other.
+    """
+    probes = survey.held_out_sample[:_PROBES]
+    twins = _possible_twins(survey, probes)
+    is_equal = (survey.examples(probes) == survey.examples(twins)).reshape(len(probes), -1).all(axis=1)
+    if 0 < len(survey.inputs) < _MANY_INPUTS:
+        gaps = [np.isinf(column.values[probes]) for column in survey.inputs if column.content.kind != "words"]
+        is_equal &= ~np.any(gaps, axis=0)
+    is_copy = is_equal & (survey.labels[probes] == survey.labels[twins])
+    if is_copy.sum() < max(_MIN_COPIES, _MIN_SHARE * len(probes), _MIN_SAME_LABEL * is_equal.sum()):
+        return
+    if survey.inputs and not _exceed_chance(survey, probes, is_copy):
+        return
+    evidence = f"about {is_copy.mean():.0%} of the held-out examples are copies of training examples"
+    yield finding("copies", evidence, "keep each example once with", "--distinct")
+
+
+def _possible_twins(survey: Survey, probes: Indices) -> Indices:
+    """Return for each probe a training example that may equal it. A random projection serves as a fast hash."""
+    sketches = sketch_of(survey.parts[0].values)
+    weights = np.random.default_rng(0).random(sketches.shape[1], np.float32)
+    training_keys = np.einsum("ij,j->i", sketches, weights)
+    probe_keys = np.einsum("ij,j->i", sketch_of(survey.examples(probes)), weights)
+    order = np.argsort(training_keys)
+    return order[np.searchsorted(training_keys[order], probe_keys).clip(max=len(order) - 1)]
+
+
+def _exceed_chance(survey: Survey, probes: Indices, is_copy: Mask) -> bool:
+    """Return whether rows were copied. Chance repeats the usual rows, while copying also repeats the unusual ones."""
+    log_likelihood = np.zeros(len(probes))
+    for column in survey.inputs:
+        if column.distinct:
+            values, counts = column.tally
+            indices = np.searchsorted(values, column.values[probes]).clip(max=len(counts) - 1)
+            log_likelihood += np.log(counts[indices] / counts.sum())
+    are_unlikely = np.median(log_likelihood[is_copy]) < np.log(_MAX_CHANCE / len(survey.parts[0]))
+    is_unusual = log_likelihood <= np.median(log_likelihood)
+    return bool(are_unlikely and is_copy[is_unusual].mean() > max(_MIN_SHARE, is_copy.mean() / 2))

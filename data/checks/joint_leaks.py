@@ -1,0 +1,154 @@
+"""Find inputs that give the label away together, although each may say little alone. `leaks.py` reports them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.data.checks.advice import MAX_NAMED
+from fedbus.data.checks.survey import (
+    MIN_PAIRS,
+    Column,
+    Indices,
+    Mask,
+    Survey,
+)
+from fedbus.data.wording import listed, quoted
+
+_SUM_ROWS = 500
+_SUM_COLUMNS = 50
+"""Most rows and columns of the least-squares fit, which keeps it fast."""
+_ROWS_PER_TERM = 5
+"""The fit needs more rows than this for each column, because a few rows can always be fitted exactly."""
+_MAX_RESIDUAL = 1e-3
+"""Share of the label's variance that a sum may leave. It allows for rounded cells."""
+_MIN_WEIGHT = 0.02
+"""Standardised weight from which a column is a term of the sum, and does not merely fit the rounding."""
+
+_EXACT_PRECISION = 0.98
+"""Share of an exact flag's rows that are in its class. The rest allows for mistakes in the table."""
+_EXACT_MIN_ROWS = 5
+_EXACT_MAX_CHANCE = 1e-6
+"""Fewest rows of an exact flag, and the chance that so many fall into its class. It is low, as many are tried."""
+_TEST_PRECISION = 1 / 3
+_TEST_LIFT = 5
+"""Precision of another test for a rare class, and its ratio to the class's share. Risk factors seldom reach both."""
+_TEST_MIN_ROWS = 10
+"""Fewest rows of the class that such a test marks. It is less precise than an exact flag, so it needs more."""
+_MAIN_CLASS_SHARE = 0.6
+"""Share of the rows outside the largest class that a flagged class needs. Honest traits can mark one class of many."""
+_MIN_RECALL = 0.8
+"""Share of the class that the flags must mark together. Otherwise a model still has much to learn."""
+_PRECISE = 0.95
+_MIN_RECALL_IF_PRECISE = 0.6
+"""Flags that together exceed this precision are stronger evidence, and need only this share."""
+
+
+class Leak(NamedTuple):
+    """Inputs that give the label away, with a clause that tells the user why."""
+
+    columns: list[Column]
+    evidence: str
+
+
+def joint_leak(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
+    """Return the first group among these inputs that a rule finds."""
+    if survey.is_quantity:
+        return _terms_of_sum(survey, inputs)
+    return _flags_of_class(survey, inputs) or _factors_of_classes(survey, inputs)
+
+
+def _terms_of_sum(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
+    """Find the columns from which a quantity was computed, such as guests and members for all customers.
+
+    Evidence: a linear fit leaves next to nothing unexplained.
+    Limits: it misses products, ratios, and terms with gaps. It is wrong about an honest linear law without noise.
+    """
+    rows = survey.sample[:_SUM_ROWS]
+    numeric = [column for column in inputs if column.content.kind == "number"]
+    columns = [column for column in numeric if np.isfinite(column.values[rows]).all()][:_SUM_COLUMNS]
+    if not columns or len(rows) <= _ROWS_PER_TERM * len(columns):
+        return None
+    values = np.column_stack([*(column.values[rows] for column in columns), survey.labels[rows]])
+    standardised = (values - values.mean(axis=0)) / (values.std(axis=0) + 1e-30)
+    features = standardised[:, :-1]
+    target = standardised[:, -1]
+    weights = np.linalg.lstsq(features, target)[0]
+    is_sum = np.var(features @ weights - target) < _MAX_RESIDUAL
+    terms = [column for column, weight in zip(columns, weights, strict=True) if abs(weight) > _MIN_WEIGHT]
+    if not (is_sum and terms):
+        return None
+    names = listed((column.name for column in terms), MAX_NAMED)
+    return Leak(terms, f"{survey.label} is a weighted sum of {names}")
+
+
+def _flags_of_class(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
+    """Find flags that together mark one class, such as the causes of a machine's failure.
+
+    Evidence: each column departs from its usual value mainly in that class, and together they cover most of it.
+    Limits: it misses flags of the largest class, and of one class among many. It is wrong about a good screening test
+    whose result is known in time.
+    """
+    totals = np.bincount(survey.labels)
+    outside_largest = totals.sum() - totals.max()
+    for label, flags in _flags_by_class(survey, inputs, totals).items():
+        if label == totals.argmax() or totals[label] < _MAIN_CLASS_SHARE * outside_largest:
+            continue
+        is_marked = np.any(list(flags.values()), axis=0)
+        in_class = survey.labels == label
+        recall = is_marked[in_class].mean()
+        precision = in_class[is_marked].mean()
+        needed_recall = _MIN_RECALL_IF_PRECISE if precision > _PRECISE else _MIN_RECALL
+        if recall >= needed_recall:
+            inside = f"{recall:.0%} of the class {quoted(survey.classes[label])}"
+            outside = f"only {is_marked[~in_class].mean():.0%} of the other examples"
+            names = listed(column.name for column in flags)
+            return Leak(list(flags), f"{inside}, but {outside}, are marked by {names}")
+    return None
+
+
+def _flags_by_class(survey: Survey, inputs: Sequence[Column], totals: Indices) -> dict[int, dict[Column, Mask]]:
+    """Return each class's flags, with the rows in which they are set. `totals` counts the rows of each class."""
+    flags: dict[int, dict[Column, Mask]] = {}
+    for column in inputs:
+        if not column.has_usual_value:
+            continue
+        values, counts = column.tally
+        is_set = column.values != values[counts.argmax()]
+        marked = np.bincount(survey.labels[is_set], minlength=len(totals))
+        label = int((marked / totals).argmax())
+        hits = marked[label]
+        precision = hits / max(1, marked.sum())
+        class_share = totals[label] / totals.sum()
+        test_precision = max(_TEST_PRECISION, _TEST_LIFT * class_share)
+        is_test = len(values) == 2 and hits >= _TEST_MIN_ROWS and precision >= test_precision
+        is_exact = precision >= _EXACT_PRECISION and hits >= _EXACT_MIN_ROWS and class_share**hits < _EXACT_MAX_CHANCE
+        if is_test or is_exact:
+            flags.setdefault(label, {})[column] = is_set
+    return flags
+
+
+def _factors_of_classes(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
+    """Find columns that follow from the class, such as an experiment's factors, or the genus of a species.
+
+    Evidence: each is constant within every class. Together they identify the class, or else they have several words.
+    Limits: one mistyped cell hides a column. Small classes are not judged, since they can be constant by chance.
+    """
+    _, first_of_class = np.unique(survey.labels, return_index=True)
+    if len(first_of_class) > len(survey.sample) / MIN_PAIRS:
+        return None
+    classmates = first_of_class[survey.labels[survey.sample]]
+    varying = [column for column in inputs if column.distinct > 1]
+    fixed = [column for column in varying if (column.values[survey.sample] == column.values[classmates]).all()]
+    values_by_column = [column.values[first_of_class].tolist() for column in fixed]
+    combinations = set(zip(*values_by_column, strict=True))
+    if len(combinations) == len(first_of_class):
+        return Leak(fixed, f"each class is one combination of {listed(column.name for column in fixed)}")
+    # An honest trait such as feathers also follows from the class, but has only two values.
+    with_words = [column for column in fixed if column.content.kind == "words"]
+    coarser = [column for column in with_words if column.distinct > 2]
+    if not coarser:
+        return None
+    return Leak(coarser, f"the class decides {listed(column.name for column in coarser)}, as it does a coarser label")

@@ -1,0 +1,174 @@
+"""Find persons who have examples in both the training data and the held-out data.
+
+A model can recognise such a person, so its score says little about new ones. A "person" is anything with several
+examples, such as a patient, a lesion or a machine.
+
+The rules use two measures of pairs of examples. They *explain* 1 of the label if their labels always agree, and 0 if
+they agree by chance. Their *distance* is how much an input differs within them, where 1 is as much as within other
+pairs.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+import numpy as np
+
+from fedbus.data.checks.advice import finding
+from fedbus.data.checks.survey import (
+    MIN_PAIRS,
+    Column,
+    Numbers,
+    Survey,
+    typical_distance,
+    words_of,
+)
+from fedbus.data.findings import Finding
+from fedbus.data.splits import MIN_USERS
+from fedbus.data.tables.content import PERSON_COLUMN, is_id, may_be_id
+
+MIN_GROUPS = 10
+"""Fewest persons that are recognised without a telling column name. Fewer values are usually categories."""
+MAX_GROUP_SHARE = 0.15
+"""Largest share of the examples that one such person has. A more frequent value is usually a category."""
+MIN_SHARED = 0.25
+"""Share of the held-out examples or users from which an overlap is reported. A small one hardly changes a score."""
+TELLING = 0.2
+"""Share of the label from which knowing the person clearly helps a model."""
+_MAX_DISTINCT_SHARE = 0.8
+"""With more distinct values for each row than this, a column names rows and not persons."""
+_DECIDING = 0.85
+"""Share of the label that persons explain if nearly each has one label, as patients have one diagnosis."""
+_NEXT_VALUE_WEIGHT = 0.2
+"""Raises `_DECIDING` by what adjacent values explain, to above 1 for a measurement that decides the label."""
+_MAX_CATEGORIES = 30
+"""A column that decides the label with up to this many values is more likely a leak, unless an input is alike too."""
+_ALIKE_IN_ONE_INPUT = 0.5
+"""Distance of the closest input that is enough beside agreeing labels."""
+_ALIKE_IN_MOST_INPUTS = 0.4
+"""Typical distance of the inputs that is enough by itself, and therefore stricter."""
+_ALIKE_IN_SESSIONS = 0.85
+"""Typical distance that is enough for blocks of equal length, which hardly arise by chance."""
+_MAX_COUNT_VARIATION = 0.8
+"""Largest coefficient of variation of the examples per person. A measurement has frequent values and rare extremes."""
+_PERSON_NAME = re.compile(r"(volunteer|respondent|donor|subj|pat|pid|uid|mrn)( ?(id|no|nr))?|patient nbr")
+"""Column names that count here besides those of `PERSON_COLUMN`."""
+
+
+def find_shared_users(survey: Survey) -> Iterator[Finding]:
+    """Find users, the declared owners of examples, in both parts of data that came already divided.
+
+    Evidence: the same names of users occur in both sources.
+    Limits: the overlap is intended if the model is meant for these same users.
+    """
+    if not survey.new_split:
+        return
+    trained, evaluated = ({entry.user for entry in part.entries} - {None} for part in survey.parts)
+    common = len(trained & evaluated)
+    if len(trained) >= MIN_USERS and common > MIN_SHARED * len(evaluated):
+        evidence = f"{common:,} of {len(evaluated):,} held-out users have training examples too"
+        yield finding("users", evidence, "if the model is for new users, hold out whole ones with", *survey.new_split)
+
+
+def find_shared_persons(survey: Survey, column: Column) -> Iterator[Finding]:
+    """Find persons in both parts, unless the options have asked for such a split.
+
+    Evidence: many held-out examples share their value in `column` with a training example.
+    Limits: it relies on the guess of `person_column`, and cannot know whether the model is meant for new persons.
+    """
+    if survey.options.split == "within-users" or survey.options.latest:
+        return
+    held_out = column.values[survey.is_held_out]
+    training = column.values[~survey.is_held_out]
+    share = np.mean(np.isin(held_out, training) & np.isfinite(held_out))
+    if share < MIN_SHARED:
+        return
+    evidence = f"{share:.0%} of the held-out examples share their {column.name} with a training example"
+    explained = survey.explained(column.neighbours.equal)
+    if explained >= TELLING:
+        evidence += f", and it explains {explained:.0%} of {survey.label}"
+    advice = "if the model is for new persons or things, hold out whole ones with"
+    yield finding("persons", evidence, advice, "--user", column.name, *survey.new_split)
+
+
+def person_column(survey: Survey) -> Column | None:
+    """Return the column that most likely names persons, if any does.
+
+    Evidence: its name, or many recurring values whose examples have the same label or similar inputs.
+    Limits: it knows only English names, and misses a handful of persons under another name. It can mistake a fine
+    category, such as a town, for persons.
+    """
+
+    def rank(column: Column) -> tuple[float, ...]:
+        # Rounding lets the later criteria decide between columns that explain about as much.
+        explained = round(survey.explained(column.neighbours.equal), 1)
+        counts = column.tally.counts
+        evenness = -counts.std() / counts.mean()
+        return _has_person_name(column), explained, column.content.kind == "words", evenness
+
+    candidates = [column for column in survey.columns if _names_persons(survey, column)]
+    return max(candidates, key=rank, default=None)
+
+
+def _names_persons(survey: Survey, column: Column) -> bool:
+    if not _has_recurring_names(survey, column):
+        return False
+    if _has_person_name(column):
+        return True
+    counts = column.tally.counts
+    if column.distinct < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * counts.sum():
+        return False
+    explained = survey.explained(column.neighbours.equal)
+    has_ids = is_id(column.name, column.content) or may_be_id(column.name, column.content)
+    if has_ids and (explained >= TELLING or words_of(column.name) == "id"):
+        return True
+    distances = survey.distances(column.neighbours.equal, column.neighbours.unequal, without=[column])
+    if _groups_share_label(survey, column, explained, distances):
+        return True
+    return _groups_share_inputs(survey, column, distances, has_ids=has_ids)
+
+
+def _has_recurring_names(survey: Survey, column: Column) -> bool:
+    """Return whether most rows have a word or a whole number, and these recur."""
+    values, counts = column.tally
+    has_fractions = (values % 1).any()
+    if len(values) < MIN_USERS or has_fractions or column.is_time or column.is_in_array:
+        return False
+    if 2 * counts.sum() < len(survey.sample):
+        return False
+    return column.content.distinct <= _MAX_DISTINCT_SHARE * column.content.filled
+
+
+def _has_person_name(column: Column) -> bool:
+    return bool(PERSON_COLUMN.fullmatch(column.name) or _PERSON_NAME.fullmatch(words_of(column.name)))
+
+
+def _groups_share_label(survey: Survey, column: Column, explained: float, distances: Numbers) -> bool:
+    """Return whether equal values mean equal labels, while adjacent values do not, as they would in a measurement."""
+    by_next_value = 0.0
+    if column.content.kind != "words":
+        # There is only one such pair for each value. Counting each twice lets `MIN_GROUPS` values reach `MIN_PAIRS`.
+        by_next_value = max(0, survey.explained(np.tile(column.neighbours.unequal, (2, 1))))
+    decides_label = explained > _DECIDING + _NEXT_VALUE_WEIGHT * by_next_value
+    return decides_label and bool(column.distinct > _MAX_CATEGORIES or distances[0] < _ALIKE_IN_ONE_INPUT)
+
+
+def _groups_share_inputs(survey: Survey, column: Column, distances: Numbers, *, has_ids: bool) -> bool:
+    """Return whether examples with equal values are alike in most other inputs."""
+    counts = column.tally.counts
+    may_be_names = column.content.kind == "words" or has_ids or counts.std() < _MAX_COUNT_VARIATION * counts.mean()
+    if not may_be_names or len(column.neighbours.equal) < MIN_PAIRS:
+        return False
+    distance = typical_distance(distances)
+    if distance < _ALIKE_IN_MOST_INPUTS:
+        return True
+    return distance < _ALIKE_IN_SESSIONS and _are_sessions(survey, column)
+
+
+def _are_sessions(survey: Survey, column: Column) -> bool:
+    """Return whether the values divide the source into equal blocks, as if each person had recorded the same list."""
+    values = column.values[np.argsort(survey.positions)]
+    block_bounds = np.flatnonzero(np.r_[True, values[1:] != values[:-1], True])
+    lengths = np.diff(block_bounds)
+    return len(lengths) == column.distinct and bool(lengths.min() == lengths.max())
