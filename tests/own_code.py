@@ -11,7 +11,7 @@ import numpy as np
 
 from fedbus.agents.core.rounds.plan import round_spec
 from fedbus.agents.runtime.own_code.model import code_digest, write_initial
-from fedbus.agents.tools.sites.learner import Learner, LocalTask, SiteRun, SiteSetup, Vector
+from fedbus.agents.tools.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Vector
 from fedbus.agents.tools.sites.opening import open_learner
 from tests.builders import BASE_REF, config, run_started
 from tests.pypi import install_from_pypi
@@ -44,7 +44,7 @@ def run_of(setup: SiteSetup, initial: Path | None = None, **settings) -> SiteRun
 
 
 @contextlib.contextmanager
-def opened(setup: SiteSetup, **settings) -> Iterator[tuple[Learner, Vector]]:
+def opened(setup: SiteSetup, **settings) -> Iterator[tuple[SiteLearner, Vector]]:
     """Yield the learner and the first model."""
     with contextlib.closing(open_learner(setup, run_of(setup, **settings))) as learner:
         yield learner, np.memmap(setup.data / "trainable.bin", "<f4", "r")

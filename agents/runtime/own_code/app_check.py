@@ -1,4 +1,8 @@
-"""Refuse a Flower app that fedbus cannot run, from its sources, before any site or user is asked."""
+"""Refuse a Flower app that fedbus cannot run, before any site or user is asked to train with it.
+
+fedbus runs only the app's ClientApp, and averages the arrays itself. This module searches the syntax trees of the
+sources for signs that the app depends on its ServerApp.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ import ast
 from collections.abc import Iterator
 
 from fedbus.agents.runtime.own_code.child.app_limits import NO_TRAINING, SECURE_AGGREGATION, SECURE_MODS
-from fedbus.agents.runtime.own_code.child.task import ONLY_ARRAYS
+from fedbus.agents.runtime.own_code.child.wrong_result import ONLY_ARRAYS
 from fedbus.agents.runtime.own_code.server_app import last_name, reached_from, read_server
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source
 
@@ -24,6 +28,7 @@ def check_app(source: Source) -> None:
 
 
 def _refusal(source: Source) -> tuple[str, str] | None:
+    """Return a message and a hint if the app cannot run."""
     nodes = reached_from(source, source.app)
     if any(last_name(mod) in SECURE_MODS for mod in _mods_in(nodes)):
         return SECURE_AGGREGATION
@@ -62,6 +67,7 @@ def _sends_trees(nodes: list[ast.AST]) -> bool:
 
 
 def _is_plain_training(decorator: ast.Call) -> bool:
+    """Return whether a decorator is ``@app.train()``, and not that of a named action such as ``train("tune")``."""
     actions = [*decorator.args, *(keyword.value for keyword in decorator.keywords if keyword.arg == "action")]
     is_named = any(isinstance(action, ast.Constant) and action.value != "default" for action in actions)
     return last_name(decorator.func) == "train" and not is_named

@@ -1,11 +1,15 @@
-"""Turn the metrics that own code returns into sums that can be pooled. Sites and simulations share this."""
+"""Turn the metrics that a user's own code returns into sums that can be pooled over sites or simulated users.
+
+Each metric is a named mean over the examples. A round's score holds at most ``MAX_METRICS`` of them, from evaluation
+and training together.
+"""
 
 from __future__ import annotations
 
 import logging
 import re
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING
 
 import numpy as np
 from pydantic import ValidationError
@@ -15,6 +19,9 @@ from fedbus.agents.core.schemas.measures import NAME_PATTERN
 from fedbus.agents.core.schemas.real_users import TRAINING_PREFIX, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import MAX_METRICS
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source
+
+if TYPE_CHECKING:
+    from fedbus.agents.runtime.own_code.child.messages import Measured, Metrics
 
 log = logging.getLogger(__name__)
 _LARGEST = float(np.finfo(np.float32).max)
@@ -32,14 +39,14 @@ class MetricReader:
         self._evaluated = 0
         """The number of means in the latest evaluation. Those of the training share a score with them."""
 
-    def of_evaluation(self, reply: Mapping[str, Any], examples: int) -> UserSums | None:
-        """Return the sums in a reply of ``evaluate``, or None if no mean is finite.
+    def of_evaluation(self, measured: Measured, examples: int) -> UserSums | None:
+        """Return the sums for the metrics of ``evaluate``, or None if no mean is finite.
 
         Raises:
             OwnCodeError: it has too many single means, or one with an invalid name.
         """
-        self._check_count(reply)
-        metrics = _with_usual_names(reply["metrics"]) if self._source.app else reply["metrics"]
+        self._check_count(measured)
+        metrics = _with_usual_names(measured.metrics) if self._source.app else measured.metrics
         singles = self._finite({name: value for name, value in metrics.items() if not isinstance(value, list)})
         lists = {name: value for name, value in metrics.items() if isinstance(value, list)}
         means = singles | self._fitting(lists, MAX_METRICS - len(singles))
@@ -55,26 +62,27 @@ class MetricReader:
                 problem="wrong_shape",
             ) from None
 
-    def of_training(self, reply: Mapping[str, Any], examples: int) -> ScoreSums | None:
-        """Return the sums in a reply of ``train``, or None if it has no metrics. No metric makes a training fail."""
-        self._check_count(reply)
-        metrics = {_training_name(name): value for name, value in reply["metrics"].items()}
+    def of_training(self, measured: Measured, examples: int) -> ScoreSums | None:
+        """Return the sums for the metrics of ``train``, or None without any. A bad metric causes only a warning."""
+        self._check_count(measured)
+        metrics = {_training_name(name): value for name, value in measured.metrics.items()}
         means = self._fitting(metrics, MAX_METRICS)
         if len(means) + self._evaluated > MAX_METRICS:
             self.warn(f"scores may leave out metrics of train, because they hold {MAX_METRICS} named means in all")
         return ScoreSums(examples=examples, means=means) if means else None
 
-    def _fitting(self, metrics: Mapping[str, Any], room: int) -> dict[str, float]:
+    def _fitting(self, metrics: Mapping[str, float | list[float]], room: int) -> dict[str, float]:
         """Return as many finite means as there is room for. Single ones come first, and no list is cut."""
         fitting: dict[str, float] = {}
         for name in sorted(metrics, key=lambda name: np.size(metrics[name])):
             value = metrics[name]
-            means = {name: value}
             if isinstance(value, list):
                 means = {f"{name}/{index}": mean for index, mean in enumerate(value)}
+            else:
+                means = {name: value}
             if len(fitting) + len(means) > room:
                 self.warn(f"scores leave out {name}, because they hold at most {MAX_METRICS} named means")
-            elif not all(re.fullmatch(NAME_PATTERN, each) for each in means):
+            elif not all(re.fullmatch(NAME_PATTERN, mean_name) for mean_name in means):
                 self.warn(f"scores leave out {name!r}: a name is a letter and up to 63 letters, digits or _./@-")
             else:
                 fitting |= self._finite(means)
@@ -86,12 +94,12 @@ class MetricReader:
             self.warn(f"scores leave out {name} while it is not a finite number")
         return finite
 
-    def _check_count(self, reply: Mapping[str, Any]) -> None:
-        """Warn if an app reports the length of a DataLoader as its number of examples."""
-        rows = reply.get("loader_rows")
-        if rows and rows != reply["examples"]:
+    def _check_count(self, measured: Measured) -> None:
+        """Warn if a Flower app reports the length of a DataLoader as its number of examples."""
+        rows = measured.loader_rows
+        if rows and rows != measured.examples:
             self.warn(
-                f"num-examples is {reply['examples']:,}, the number of batches of a DataLoader with {rows:,} rows. "
+                f"num-examples is {measured.examples:,}, the number of batches of a DataLoader with {rows:,} rows. "
                 "It weighs the results and is compared with --min-count, so return len(loader.dataset)"
             )
 
@@ -102,7 +110,7 @@ class MetricReader:
             log.warning("%s: %s", self._source.name, text)
 
 
-def _with_usual_names(metrics: Mapping[str, Any]) -> dict[str, Any]:
+def _with_usual_names(metrics: Metrics) -> Metrics:
     """Rename metrics such as ``eval_acc`` to ``accuracy``, unless that name is taken."""
     renamed = dict(metrics)
     for name, value in metrics.items():

@@ -1,4 +1,8 @@
-"""Give the coordinator what a run with own code starts from: the code's digest, and the first model."""
+"""Write the first model of a run with own code (``--code``) as artifacts: one float32 vector and its manifest.
+
+The model comes from the file of ``--initial``, or else from the code's function ``initial``. The coordinator does this
+once, when it starts the run.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +17,12 @@ import numpy as np
 from safetensors import SafetensorError
 from safetensors.numpy import load_file
 
-from fedbus.agents.runtime.own_code.child.task import ONLY_ARRAYS, WrongResult, first_model
-from fedbus.agents.runtime.own_code.process import CodeProcess
+from fedbus.agents.runtime.own_code.child.messages import FirstModel, Initial, ReadStateDict, RunFacts, Seeds
+from fedbus.agents.runtime.own_code.child.tensors import first_model
+from fedbus.agents.runtime.own_code.child.wrong_result import ONLY_ARRAYS, WrongResult
+from fedbus.agents.runtime.own_code.process import CodeProcess, blames_interpreter
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source, read_source
+from fedbus.agents.runtime.own_code.source import code_digest as code_digest  # MOVED
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.manifest import MANIFEST_NAME, MAX_NAME_LENGTH, TRAINABLE, ArtifactFile
 from fedbus.bus.process.files import sha256_of
@@ -23,11 +30,6 @@ from fedbus.bus.process.files import sha256_of
 _FILES = (
     "--initial takes a file of numpy.savez (.npz), a .safetensors file, or one of torch.save(net.state_dict(), FILE)"
 )
-
-
-def code_digest(code: str) -> str:
-    """Return the SHA-256 of a file or of ``flower:FOLDER``. Line ends make no difference."""
-    return read_source(code).digest
 
 
 def write_initial(
@@ -48,7 +50,7 @@ def write_initial(
         def start() -> CodeProcess:
             process = stack.enter_context(contextlib.closing(CodeProcess(source, python)))
             if initial is None:
-                process.import_code(seed=seed, params=dict(params))
+                process.import_code(RunFacts(params=dict(params)), Seeds(seed))
             return process
 
         return write_model(source, folder, initial, seed, start)
@@ -58,18 +60,24 @@ def write_model(
     source: Source, folder: Path, initial: Path | None, seed: int, start: Callable[[], CodeProcess]
 ) -> CodeManifest:
     """Do the same as ``write_initial``. ``start`` returns the code's process, which a file of arrays does not need."""
-    if initial is not None and initial.suffix in (".npz", ".safetensors"):
+    if initial is None:
+        model = start().call(Initial(Seeds(seed)))
+    elif initial.suffix in (".npz", ".safetensors"):
         model = _read_arrays(initial)
     else:
-        model = _read_state_dict(initial, start()) if initial else start().call("initial", seed=seed)
-    if source.app and all(dtype == "uint8" for dtype in model["dtypes"].values()):
+        model = _read_state_dict(initial, start())
+    layout = model.layout
+    if source.app and all(dtype == "uint8" for dtype in layout.dtypes.values()):
         raise OwnCodeError(f"{initial} holds only bytes", hint=ONLY_ARRAYS)
-    tensors, count = [], 0
-    for name, shape in model["shapes"].items():
-        tensors.append(CodeTensor(name=name, shape=tuple(shape), offset=count, dtype=model["dtypes"][name]))
-        count += tensors[-1].count
+    tensors = []
+    count = 0
+    for name, shape in layout.shapes.items():
+        tensor = CodeTensor(name=name, shape=shape, offset=count, dtype=layout.dtypes[name])
+        tensors.append(tensor)
+        count += tensor.count
     folder.mkdir(parents=True, exist_ok=True)
-    model["parameters"].tofile(path := folder / "trainable.bin")
+    path = folder / "trainable.bin"
+    model.parameters.tofile(path)
     file = ArtifactFile(path=path.name, size=4 * count, sha256=sha256_of(path), media_type="application/octet-stream")
     manifest = CodeManifest(
         name=source.name[:MAX_NAME_LENGTH], trainable=tuple(tensors), trainable_count=count, files={TRAINABLE: file}
@@ -78,32 +86,45 @@ def write_model(
     return manifest
 
 
-def _read_arrays(path: Path) -> dict[str, Any]:
+def _read_arrays(path: Path) -> FirstModel:
     try:
-        if path.suffix == ".npz":
-            with path.open("rb") as opened, np.load(opened) as file:
-                # Flower names the arrays of a list 0, 1 and so on.
-                return first_model({re.sub(r"^arr_(?=\d+$)", "", name): file[name] for name in file})
-        # This import registers the type bfloat16 with numpy, under the kind V.
-        import onnx  # noqa: F401
-
-        # The format has no order, so the names decide, with 2 before 10.
-        arrays = load_file(path)
-        names = sorted(arrays, key=lambda name: re.sub(r"\d+", lambda digits: digits[0].zfill(12), name))
-        return first_model(
-            {name: arrays[name].astype("f4") if arrays[name].dtype.kind == "V" else arrays[name] for name in names}
-        )
+        return _read_npz(path) if path.suffix == ".npz" else _read_safetensors(path)
     except WrongResult as error:
-        raise OwnCodeError(f"{path}: {error.args[0]}", hint=error.args[1]) from None
+        raise OwnCodeError(f"{path}: {error.message}", hint=error.hint) from None
     except (OSError, EOFError, ValueError, TypeError, zipfile.BadZipFile, SafetensorError) as error:
         raise OwnCodeError(f"{path} cannot be read: {error}", hint=_FILES) from None
 
 
-def _read_state_dict(path: Path, process: CodeProcess) -> dict[str, Any]:
+def _read_npz(path: Path) -> FirstModel:
+    with path.open("rb") as opened, np.load(opened) as file:
+        # numpy names the arrays of a list arr_0, arr_1 and so on, and Flower names them 0, 1 and so on.
+        return first_model({re.sub(r"^arr_(?=\d+$)", "", name): file[name] for name in file})
+
+
+def _read_safetensors(path: Path) -> FirstModel:
+    # This import registers the type bfloat16 with numpy, under the kind V.
+    import onnx  # noqa: F401
+
+    stored = load_file(path)
+    arrays = {}
+    # The format has no order, so the names decide.
+    for name in sorted(stored, key=_with_padded_numbers):
+        array = stored[name]
+        arrays[name] = array.astype("f4") if array.dtype.kind == "V" else array
+    return first_model(arrays)
+
+
+def _with_padded_numbers(name: str) -> str:
+    """Return a key that sorts layer 2 before layer 10."""
+    return re.sub(r"\d+", lambda digits: digits[0].zfill(12), name)
+
+
+def _read_state_dict(path: Path, process: CodeProcess) -> FirstModel:
+    """Read a file of ``torch.save`` in the child, because the Python of fedbus need not have torch."""
     try:
-        return process.call("torch.load", path=str(path))
+        return process.call(ReadStateDict(str(path)))
     except OwnCodeError as error:
-        if "--python" in error.hint:
+        if blames_interpreter(error):
             raise
         if error.problem == "wrong_shape":
             raise OwnCodeError(

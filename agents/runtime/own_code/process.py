@@ -1,4 +1,8 @@
-"""Start a child process with the user's Python, send it requests, and end it with all that it has started."""
+"""Manage the child process that runs a user's own code (``--code``) in the user's Python.
+
+This is the parent's end of the calls in ``child/messages.py``. Every failure of the child becomes an ``OwnCodeError``
+with a hint. The child never outlives this process, and neither does any worker that the code has started.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +15,33 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, cast
 
+from fedbus.agents.runtime.own_code.child.messages import (
+    Answered,
+    AnswerT,
+    Call,
+    Import,
+    Raised,
+    ReturnedWrongResult,
+    RunFacts,
+    Seeds,
+    WroteOutside,
+)
 from fedbus.agents.runtime.own_code.child.wire import Wire
 from fedbus.agents.runtime.own_code.source import GUIDE, OwnCodeError, Source
 
+if TYPE_CHECKING:
+    from fedbus.agents.runtime.own_code.child.messages import Failure
+
+Check = Callable[[], None]
+"""Raises an error if the caller no longer needs the answer."""
 TIME_LIMIT_S = 24 * 3600.0
 """Longest call of the code, unless the run has its own limit."""
+_CHECK_EVERY_S = 0.1
+_FLUSH_S = 2
 _UNFIT = 78
+"""The exit status of a Python that cannot run the child. It is EX_CONFIG of sysexits.h."""
 _PYTHON_HINT = "name an interpreter that has the code's packages, as in --python .venv/bin/python"
 _PACKAGE_HINT = "install it on that machine, or name an interpreter that has it: --python, or sources.python in a file"
 _CONFIG_HINT = (
@@ -44,18 +67,25 @@ serve(int(sys.argv.pop()))
 """
 
 
+def blames_interpreter(error: OwnCodeError) -> bool:
+    """Return whether a call failed because the Python cannot be started, is too old, or lacks a package."""
+    return error.hint in (_PYTHON_HINT, _PACKAGE_HINT)
+
+
 class CodeProcess:
     """A child process for one thread at a time. A call that fails ends it."""
 
     def __init__(self, source: Source, python: Path | None, environment: Mapping[str, str] | None = None) -> None:
-        # A virtual environment's interpreter is a link, whose target does not know the environment.
-        self._source, self._python = source, os.path.expanduser(python or sys.executable)
+        self._source = source
+        # The path is not resolved: a virtual environment's interpreter is a link to one outside of the environment.
+        self._python = os.path.expanduser(python or sys.executable)
+        # The variables of fedbus and NATS can contain tokens, which the code must not get.
         inherited = {
             name: value for name, value in os.environ.items() if not name.upper().startswith(("FEDBUS_", "NATS_"))
         }
-        self._socket, theirs = socket.socketpair()
-        with theirs, contextlib.ExitStack() as stack:
-            stack.enter_context(self._socket).settimeout(0.1)
+        self._socket, child_end = socket.socketpair()
+        with child_end, contextlib.ExitStack() as stack:
+            stack.enter_context(self._socket).settimeout(_CHECK_EVERY_S)
             # The guard kills its process group when this process ends in any way. Unlike `die_with_parent`, that
             # includes the code's own workers, and does not depend on the life of the calling thread.
             guard = subprocess.Popen(
@@ -64,10 +94,10 @@ class CodeProcess:
             stack.enter_context(guard)
             try:
                 self._child = subprocess.Popen(
-                    [self._python, "-u", "-c", _START, str(theirs.fileno()), Path(__file__).with_name("child")],
+                    [self._python, "-u", "-c", _START, str(child_end.fileno()), Path(__file__).with_name("child")],
                     stdin=subprocess.DEVNULL,
                     stdout=2,
-                    pass_fds=[theirs.fileno()],
+                    pass_fds=[child_end.fileno()],
                     env={**inherited, **(environment or {}), **_FIXED_VARIABLES},
                     process_group=guard.pid,
                 )
@@ -80,21 +110,33 @@ class CodeProcess:
 
     @property
     def is_alive(self) -> bool:
-        """Whether the process can take a request."""
+        """Whether the process can take a call."""
         return self._child.poll() is None
 
-    def import_code(self, check: Callable[[], None] = lambda: None, **run: Any) -> None:
-        """Import the code. ``run`` has the values that all later requests share."""
-        source, folder = self._source, self._source.folder.absolute()
-        sources = {str(folder / name): content.decode("latin-1") for name, content in source.files.items()}
-        run = {"shapes": {}, "app": source.app, "config": source.config, **run}
-        self.call("import", check, folder=str(folder), sources=sources, **run)
+    def import_code(self, run: RunFacts | None = None, seeds: Seeds | None = None, check: Check = lambda: None) -> None:
+        """Import the code, as it was when its ``Source`` was read. Without ``run``, it cannot load or train."""
+        source = self._source
+        folder = source.folder.absolute()
+        call = Import(
+            seeds=seeds or Seeds(),
+            folder=str(folder),
+            sources={str(folder / name): content.decode("latin-1") for name, content in source.files.items()},
+            app=source.app,
+            app_config=source.config,
+            run=run or RunFacts(),
+        )
+        self.call(call, check)
 
-    def call(
-        self, name: str, check: Callable[[], None] = lambda: None, limit_s: float = TIME_LIMIT_S, **request: Any
-    ) -> dict[str, Any]:
-        """Return the reply to a request. Raise OwnCodeError, or the error of ``check``."""
-        what, deadline = f"{self._source.name}: {name}", time.monotonic() + limit_s
+    def call(self, call: Call[AnswerT], check: Check = lambda: None, limit_s: float = TIME_LIMIT_S) -> AnswerT:
+        """Return the answer to a call. Raise OwnCodeError, or the error of ``check``."""
+        return self.timed_call(call, check, limit_s).answer
+
+    def timed_call(
+        self, call: Call[AnswerT], check: Check = lambda: None, limit_s: float = TIME_LIMIT_S
+    ) -> Answered[AnswerT]:
+        """Do the same as ``call``, but return the child's CPU time with the answer."""
+        what = f"{self._source.name}: {call.name}"
+        deadline = time.monotonic() + limit_s
 
         def watch() -> None:
             check()
@@ -106,47 +148,50 @@ class CodeProcess:
 
         try:
             wire = Wire(self._socket, watch)
-            wire.send({"call": name, "seed": 0, "entropy": None, **request})
-            reply = wire.receive()
+            wire.send(call)
+            # mypy checks in `child/main.py` that each call gets an answer of its type.
+            reply = cast("Answered[AnswerT] | Failure", wire.receive())
         except ConnectionError:
             self.close()
             raise self._ended(what) from None
         except BaseException:
             self._running.close()
             raise
-        if error := self._error_in(reply, what):
-            self.close()
-            raise error
-        return reply
+        if isinstance(reply, Answered):
+            return reply
+        self.close()
+        raise self._error_for(reply, what)
 
-    def _error_in(self, reply: Mapping[str, Any], what: str) -> OwnCodeError | None:
-        if "shared_file" in reply:
-            return OwnCodeError(f"{what} writes {reply['shared_file']}, which the real training would share")
-        if "wrong" in reply:
-            message, hint = reply["wrong"]
-            return OwnCodeError(f"{self._source.name}: {message}", hint=hint, problem="wrong_shape")
-        if "raised" not in reply:
-            return None
-        hint = GUIDE
-        if reply["lacks_package"]:
-            hint = _PACKAGE_HINT
-        elif self._source.app and reply["lacks_key"]:
-            hint = _CONFIG_HINT
-        return OwnCodeError(f"{what} failed:\n{reply['raised']}", hint=hint)
+    def _error_for(self, failure: Failure, what: str) -> OwnCodeError:
+        match failure:
+            case WroteOutside():
+                return OwnCodeError(f"{what} writes {failure.path}, which the real training would share")
+            case ReturnedWrongResult():
+                return OwnCodeError(f"{self._source.name}: {failure.message}", hint=failure.hint, problem="wrong_shape")
+            case Raised():
+                return OwnCodeError(f"{what} failed:\n{failure.traceback}", hint=self._hint_for(failure))
+
+    def _hint_for(self, raised: Raised) -> str:
+        if raised.lacks_package:
+            return _PACKAGE_HINT
+        if self._source.app and raised.lacks_key:
+            return _CONFIG_HINT
+        return GUIDE
 
     def _ended(self, what: str) -> OwnCodeError:
-        if (status := self._child.returncode) == _UNFIT:
+        """Return the error for a child that has ended without a reply."""
+        status = self._child.returncode
+        if status == _UNFIT:
             return OwnCodeError(f"{self._python} has no numpy, or is older than Python 3.9", hint=_PYTHON_HINT)
         how = f"exit status {status}" if status >= 0 else f"signal {-status} ({signal.strsignal(-status)})"
-        hint = (
-            "the machine may lack memory"
-            if status == -signal.SIGKILL
-            else "see what it printed, above or in the log of a cluster's worker"
-        )
+        if status == -signal.SIGKILL:
+            hint = "the machine may lack memory"
+        else:
+            hint = "see what it printed, above or in the log of a cluster's worker"
         return OwnCodeError(f"{what} ended {self._python} with {how}", hint=hint)
 
     def close(self) -> None:
-        """End the process. It gets two seconds to flush its files."""
+        """End the process. It gets ``_FLUSH_S`` seconds to flush its files."""
         with self._running, contextlib.suppress(subprocess.TimeoutExpired):
             self._socket.close()
-            self._child.wait(2)
+            self._child.wait(_FLUSH_S)

@@ -1,49 +1,63 @@
-"""Turn a reply of own code into an update, and check its values. Sites and simulations share this."""
+"""Translate between a run's model and the calls of a user's own code. Sites and simulations share this.
+
+The code gets and returns whole parameters. A run needs an update: the trained parameters minus those of the round's
+base model, with values that are small enough for the round's sum.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.limits import largest_magnitude
+from fedbus.agents.runtime.own_code.child.messages import Layout, TrainedModel
 from fedbus.agents.runtime.own_code.source import OwnCodeError
 from fedbus.artifacts.code_manifest import CodeTensor
 from fedbus.artifacts.manifest import TrainableTensor
-
-_COUNTER = (), "int64"
 
 
 def _dtype(tensor: TrainableTensor) -> str:
     return tensor.dtype if isinstance(tensor, CodeTensor) else "float32"
 
 
-def layout_of(tensors: Sequence[TrainableTensor]) -> dict[str, Any]:
-    """Return the ``shapes`` and ``dtypes`` with which the child splits the parameters."""
-    return {
-        "shapes": {tensor.name: tensor.shape for tensor in tensors},
-        "dtypes": {tensor.name: _dtype(tensor) for tensor in tensors},
-    }
+def layout_of(tensors: Sequence[TrainableTensor]) -> Layout:
+    """Return the shapes and types with which the child splits the parameters."""
+    return Layout(
+        shapes={tensor.name: tensor.shape for tensor in tensors},
+        dtypes={tensor.name: _dtype(tensor) for tensor in tensors},
+    )
+
+
+def state_as_array(state: bytes | None) -> NDArray[np.uint8] | None:
+    """Return a state from ``update_in`` in the form in which the next call passes it back to the code."""
+    return np.frombuffer(state, np.uint8) if state else None
 
 
 def update_in(
-    reply: Mapping[str, Any], base: NDArray[np.float32], tensors: Sequence[TrainableTensor], *, has_control: bool
+    trained: TrainedModel, base: NDArray[np.float32], tensors: Sequence[TrainableTensor], *, has_control: bool
 ) -> tuple[NDArray[np.float32], bytes | None]:
-    """Return the update and the new state in the reply of ``train``, or raise OwnCodeError."""
-    delta, state = reply["parameters"], reply["state"]
+    """Return the update and the new state, or raise OwnCodeError. The update overwrites ``trained.parameters``."""
+    delta = trained.parameters
+    state = trained.state
     if has_control and state is not None and len(state) != len(delta):
         raise OwnCodeError(f"with scaffold, train must return a state of {len(delta)} values", problem="wrong_shape")
     with np.errstate(all="ignore"):
         delta -= base
     for tensor in tensors:
-        # The batch norms of torch count their steps, and a thousand steps exceed the limit of an update's values.
-        # The arrays of Flower's NumPyClient have numbers as names.
-        name = tensor.name
-        if name.endswith("num_batches_tracked") or (name.isdigit() and (tensor.shape, _dtype(tensor)) == _COUNTER):
+        # A thousand steps would exceed the limit of an update's values.
+        if _counts_steps(tensor):
             delta[tensor.span] = 0
     return delta, None if state is None else state.tobytes()
+
+
+def _counts_steps(tensor: TrainableTensor) -> bool:
+    """Return whether a tensor is the step counter of a batch norm of torch."""
+    if tensor.name.isdigit():
+        # The arrays of Flower's NumPyClient have numbers as names, so only the form shows a counter.
+        return tensor.shape == () and _dtype(tensor) == "int64"
+    return tensor.name.endswith("num_batches_tracked")
 
 
 def check_update(delta: NDArray[np.float32], tensors: Sequence[TrainableTensor], bound: float, users: int) -> None:

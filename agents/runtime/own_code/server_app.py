@@ -1,5 +1,6 @@
 """Read from the sources of a Flower app what its ServerApp would do, without running it.
 
+fedbus takes the place of the ServerApp, so the start of a run prints notices about its rounds, strategy and configs.
 The reader follows constants, variables with one assignment, and the run config. Any other value counts as computed, so
 a notice then names the setting without its value.
 """
@@ -89,12 +90,13 @@ def read_server(source: Source, params: Mapping[str, Any]) -> ServerPlan:
     plan = ServerPlan()
     for call in (node for node in nodes if isinstance(node, ast.Call)):
         name = last_name(call.func)
-        is_strategy = name in flower_names or name in own_names or ".strategy." in ast.unparse(call.func)
-        is_strategy = is_strategy and name[:1].isupper()
+        from_strategies = name in flower_names or name in own_names or ".strategy." in ast.unparse(call.func)
+        is_strategy = from_strategies and name[:1].isupper()
         named = {keyword.arg: keyword.value for keyword in call.keywords if keyword.arg}
         if is_strategy:
             plan.strategies.append(flower_names.get(name, name))
-            plan.own_strategies |= {name} & own_names
+            if name in own_names:
+                plan.own_strategies.add(name)
         elif name == "start" and (call.args or named):
             named = dict(zip(("grid", "initial_arrays", "num_rounds"), call.args, strict=False)) | named
         elif name == "ServerConfig":
@@ -105,7 +107,8 @@ def read_server(source: Source, params: Mapping[str, Any]) -> ServerPlan:
             _note_argument(plan, argument, values.of(node))
     if plan.rounds is None or plan.rounds is COMPUTED:
         configured = [value for key, value in values.config.items() if _ROUNDS_KEY.fullmatch(key)]
-        plan.rounds = configured[0] if configured else plan.rounds
+        if configured:
+            plan.rounds = configured[0]
     return plan
 
 
@@ -128,14 +131,16 @@ def _strategy_names(nodes: list[ast.AST]) -> tuple[dict[str, str], set[str]]:
             flower |= {alias.asname or alias.name: alias.name for alias in node.names}
     # The same module has the class of a strategy's result.
     flower.pop("Result", None)
-    own: set[str] = set()
+    subclasses: set[str] = set()
     classes = [node for node in nodes if isinstance(node, ast.ClassDef)]
     # Each pass finds one more level of subclasses.
     for _ in classes:
         for node in classes:
-            if any(last_name(base) in {*flower, *own} or ".strategy." in ast.unparse(base) for base in node.bases):
-                own.add(node.name)
-    return flower, own
+            if any(
+                last_name(base) in {*flower, *subclasses} or ".strategy." in ast.unparse(base) for base in node.bases
+            ):
+                subclasses.add(node.name)
+    return flower, subclasses
 
 
 class _Values:
@@ -167,8 +172,10 @@ class _Values:
             case ast.Dict() if all(isinstance(key, ast.Constant) for key in node.keys):
                 pairs = zip(node.keys, node.values, strict=True)
                 return {self.of(key): self.of(value, steps) for key, value in pairs}
-            case ast.Subscript(slice=ast.Constant(value=key)) if isinstance(table := self.of(node.value, steps), dict):
-                return table.get(key, COMPUTED)
+            case ast.Subscript(slice=ast.Constant(value=key)):
+                table = self.of(node.value, steps)
+                if isinstance(table, dict):
+                    return table.get(key, COMPUTED)
             case ast.Lambda():
                 return self.of(node.body, steps)
             case ast.Call():
@@ -176,6 +183,7 @@ class _Values:
         return COMPUTED
 
     def _result(self, call: ast.Call, steps: int) -> Any:
+        """Return the value of a call of an app's function, of a cast such as ``int``, or of a dict's ``get``."""
         name = last_name(call.func)
         arguments = [self.of(argument, steps) for argument in call.args]
         if name in self._functions:

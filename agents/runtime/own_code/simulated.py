@@ -1,4 +1,8 @@
-"""Hold a simulation's own code, and the child process that runs it for all users."""
+"""Hold the user's own code (``--code``) of a simulation.
+
+The simulation's worker processes each get a copy. A copy starts one child process when it is first needed, which then
+runs the code for all simulated users of that worker.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,7 @@ from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.machine import ONE_THREAD
+from fedbus.agents.runtime.own_code.child.messages import RunFacts, Seeds
 from fedbus.agents.runtime.own_code.model import write_model
 from fedbus.agents.runtime.own_code.process import CodeProcess
 from fedbus.agents.runtime.own_code.source import Source
@@ -30,6 +35,7 @@ class OwnCode:
     data: Mapping[str, Path] = field(default_factory=dict, hash=False)
     unseen: tuple[str, ...] = ()
     _running: list[CodeProcess] = field(default_factory=list, init=False, compare=False)
+    """At most one process. It is in a list because the dataclass is frozen."""
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave out the process, so that a copy starts its own."""
@@ -39,8 +45,9 @@ class OwnCode:
         """Return a living process that has imported the code. It has one thread, so that the cores change no result."""
         if not (self._running and self._running[0].is_alive):
             self.close()
-            self._running.append(process := CodeProcess(self.source, self.python, ONE_THREAD))
-            process.import_code(seed=config.seed, params=config.params, sites=sorted(self.data))
+            process = CodeProcess(self.source, self.python, ONE_THREAD)
+            self._running.append(process)
+            process.import_code(RunFacts(sites=sorted(self.data), params=config.params), Seeds(config.seed))
         return self._running[0]
 
     def write_initial(self, config: RunConfig, folder: Path) -> CodeManifest:

@@ -1,4 +1,7 @@
-"""Read the code that ``--code`` names, without running it."""
+"""Read the code that ``--code`` names, a Python file or a Flower app, without running it.
+
+Code never travels from the coordinator to a site. Each reads its own copy, and they compare the digests.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,7 @@ FLOWER = "flower:"
 FUNCTIONS = frozenset({"initial", "load", "train", "evaluate", "save"})
 GUIDE = "see docs/guides/own_code.md"
 MAX_MODULES = 10_000
+"""Ends the search for modules if the code lies in a huge folder, such as a home folder."""
 _HIDDEN_IMPORT = re.compile(rb"\b(importlib|__import__|runpy|sys\.path)\b")
 """Matches code whose statements do not name all modules that it imports."""
 
@@ -46,6 +50,7 @@ class Source:
 
     Attributes:
         files: the contents by their paths in ``folder``, with LF as line ends.
+        functions: those of ``FUNCTIONS`` that the code defines.
         app: the ``module:attribute`` of a Flower app. ``config`` is its run config.
         server_app: the same for its ServerApp, which does not run.
     """
@@ -80,20 +85,34 @@ def read_source(code: str) -> Source:
     return Source(path.name, path.parent, {path.name: content}, hashlib.sha256(content).hexdigest(), functions)
 
 
+def code_digest(code: str) -> str:
+    """Return the SHA-256 of a file or of ``flower:FOLDER``. Line ends make no difference."""
+    return read_source(code).digest
+
+
 def with_imports(source: Source) -> Source:
     """Return the code with the modules that it may import from its folder, also indirectly. Its digest stays."""
-    files, waiting = dict(source.files), [] if source.app else [*source.files]
+    files = dict(source.files)
+    # A Flower app already has all modules of its folder.
+    waiting = [] if source.app else list(files)
     while waiting:
         importer = waiting.pop()
-        for module in sorted(imports_in(files[importer], ".".join(Path(importer).parts[:-1]))):
-            path = Path(*module.split("."))
-            for name in (f"{path}.py", *(f"{package}/__init__.py" for package in (path, *path.parents[:-1]))):
+        package = ".".join(Path(importer).parts[:-1])
+        for module in sorted(imports_in(files[importer], package)):
+            for name in _files_for(module):
                 if name not in files and (source.folder / name).is_file():
                     files[name] = _read(source.folder / name)
                     waiting.append(name)
     if any(map(_HIDDEN_IMPORT.search, files.values())):
         files |= _modules_below(source.folder)
     return replace(source, files=files)
+
+
+def _files_for(module: str) -> list[str]:
+    """Return the files that an import can run. For ``a.b``, they are a/b.py, a/b/__init__.py and a/__init__.py."""
+    path = Path(*module.split("."))
+    packages = [path, *path.parents[:-1]]
+    return [f"{path}.py", *(f"{package}/__init__.py" for package in packages)]
 
 
 @functools.lru_cache(maxsize=256)
@@ -147,13 +166,16 @@ def _flower_app(folder: Path) -> Source:
 
 
 def _modules_below(folder: Path) -> dict[str, bytes]:
+    """Return the Python files below a folder by relative path, without those of environments and builds."""
     files: dict[str, bytes] = {}
     for parent, folders, names in os.walk(folder):
         if "pyvenv.cfg" in names or "conda-meta" in folders:
             folders.clear()
-        folders[:] = [name for name in folders if name.isidentifier() and name != "build"]
-        paths = [Path(parent, name) for name in names if name.endswith(".py") and not name.startswith(".")]
-        files |= {path.relative_to(folder).as_posix(): _read(path) for path in paths}
+        folders[:] = filter(_can_be_package, folders)
+        for name in names:
+            if name.endswith(".py") and not name.startswith("."):
+                path = Path(parent, name)
+                files[path.relative_to(folder).as_posix()] = _read(path)
         if len(files) > MAX_MODULES:
             raise OwnCodeError(
                 f"{folder} has more than {MAX_MODULES:,} Python files", hint="give the code its own folder"
@@ -161,6 +183,14 @@ def _modules_below(folder: Path) -> dict[str, bytes]:
     return files
 
 
+def _can_be_package(folder_name: str) -> bool:
+    return folder_name.isidentifier() and folder_name != "build"
+
+
 def _flattened(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the values of nested tables under dotted keys, as Flower's run config names them."""
     for name, value in table.items():
-        yield from _flattened(value, f"{prefix}{name}.") if isinstance(value, dict) else [(prefix + name, value)]
+        if isinstance(value, dict):
+            yield from _flattened(value, f"{prefix}{name}.")
+        else:
+            yield prefix + name, value

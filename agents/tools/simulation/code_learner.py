@@ -1,4 +1,8 @@
-"""Train and evaluate simulated users with the file of ``--code``, in a child process as at a site."""
+"""Train and evaluate simulated users with the user's own code (``--code``), in a child process as at a site.
+
+One child serves all users of this process, so each task first selects its user there. Code with ``load`` reads each
+user's file itself, and keeps the result. Other code gets the examples from fedbus before each task.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.score_sums import PooledSums
 from fedbus.agents.core.learning.task import TaskResult
+from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.rounds.plan import learning_rate_of
 from fedbus.agents.core.rounds.user_selection import derived_seed
 from fedbus.agents.core.schemas.criterion import Criterion
@@ -20,9 +25,21 @@ from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.results import LARGEST_FLOAT
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import on_server
+from fedbus.agents.runtime.own_code.child.messages import (
+    AnswerT,
+    Call,
+    Evaluate,
+    Load,
+    Loaded,
+    Measured,
+    Seeds,
+    Select,
+    Take,
+    Train,
+)
 from fedbus.agents.runtime.own_code.metrics import MetricReader
 from fedbus.agents.runtime.own_code.process import CodeProcess
-from fedbus.agents.runtime.own_code.results import check_update, layout_of, update_in
+from fedbus.agents.runtime.own_code.results import check_update, layout_of, state_as_array, update_in
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.own_code.source import OwnCodeError
 from fedbus.agents.tools.simulation.custom_training import check_state_kept, metrics_of
@@ -43,7 +60,6 @@ from fedbus.bus.memory.objects import find
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
 
-_TRAINING, _HELD_OUT = 0, 1
 _NO_USER = "held-out"
 """The name under which the code evaluates the held-out examples of fedbus."""
 
@@ -51,7 +67,8 @@ _NO_USER = "held-out"
 class SimulatedCodeLearner(SimulatedLearner):
     """Calls the code's ``train``, and its ``evaluate`` or else the engine of the model."""
 
-    forks, start_s = False, 8.0
+    forks = False
+    start_s = 8.0
 
     def __init__(self, data: RunData, code: OwnCode, config: RunConfig) -> None:
         super().__init__(data)
@@ -68,7 +85,7 @@ class SimulatedCodeLearner(SimulatedLearner):
     @cached_property
     def _process(self) -> CodeProcess:
         process = self._code.process(self._config)
-        process.call("select", site="", **layout_of(self._data.manifest.trainable))
+        process.call(Select(user="", layout=layout_of(self._data.manifest.trainable)))
         return process
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
@@ -80,36 +97,35 @@ class SimulatedCodeLearner(SimulatedLearner):
         spec = shared.spec
         tensors = self._data.manifest.trainable
         state = shared.states.get(task.user)
-        size = self._select(task.user, _TRAINING, task.shard, task.labels)
+        size = self._prepare_training(task)
         if size == 0:
             nothing = TaskResult(np.zeros_like(shared.base), metrics_of(0))
             return replace(checked_update(task.user, nothing, shared), state=state)
-        reply = self._call(
-            "train",
-            task.user,
+        call = Train(
+            seeds=Seeds(task.seed),
             parameters=shared.base,
             round=task.round,
-            seed=task.seed,
             learning_rate=spec.learning_rate,
-            state=_as_array(state),
+            state=state_as_array(state),
             control=None if shared.control is None else shared.control[: len(shared.base)],
             has_control=spec.has_control,
         )
-        delta, state = update_in(reply, shared.base, tensors, has_control=spec.has_control)
+        trained = self._call_for(task.user, call)
+        delta, state = update_in(trained, shared.base, tensors, has_control=spec.has_control)
         if state is not None:
             check_state_kept(shared, keeps_states=self._config.asynchronous is None)
-        examples = size or reply["examples"]
-        update = checked_update(task.user, TaskResult(delta, metrics_of(min(examples, MAX_WEIGHT))), shared)
+        examples = size or trained.measured.examples
+        result = TaskResult(delta, metrics_of(min(examples, MAX_WEIGHT)))
+        update = checked_update(task.user, result, shared)
         if update.problem:
             return self._naming_tensor(update, delta, shared)
-        return replace(update, state=state, training=self._metrics.of_training(reply, examples))
+        return replace(update, state=state, training=self._metrics.of_training(trained.measured, examples))
 
     def _naming_tensor(self, refused: TrainedUpdate, delta: Vector, shared: RoundInputs) -> TrainedUpdate:
         """Return a refused update with the name of the tensor in its problem, if a value is the reason."""
+        bound = shared.largest or LARGEST_FLOAT
         try:
-            check_update(
-                delta, self._data.manifest.trainable, shared.largest or LARGEST_FLOAT, self._config.selected_users
-            )
+            check_update(delta, self._data.manifest.trainable, bound, self._config.selected_users)
         except OwnCodeError as error:
             return failed_update(refused.user, error)
         return refused
@@ -119,69 +135,100 @@ class SimulatedCodeLearner(SimulatedLearner):
         if self._graph:
             return self._graph.scores(model)
         pool = PooledSums(0)
-        reply: dict[str, Any] = {}
-        for user in sorted(self._code.unseen or self._code.data or [_NO_USER]):
-            size = self._select(user, _HELD_OUT, self._data.dataset.held_out)
+        measured = Measured(metrics={})
+        for user in self._evaluating_users():
+            size = self._prepare_evaluation(user)
             if size == 0:
                 continue
-            reply = self._evaluate(user, model, end)
-            examples = size or reply.get("examples")
-            if examples and (sums := self._metrics.of_evaluation(reply, examples)):
+            measured = self._evaluate(user, model, end)
+            examples = size or measured.examples
+            if not examples:
+                continue
+            if sums := self._metrics.of_evaluation(measured, examples):
                 pool.add(sums)
-        criteria = self._config.criterion, Criterion("loss"), Criterion("accuracy", direction="max")
-        if not pool.examples or all(criterion.value(pool.score()) is None for criterion in criteria):
+        if not self._can_rank(pool):
             raise OwnCodeError(
-                f"{self._code.source.name}: evaluate returned {reply.get('metrics') or 'nothing'}",
+                f"{self._code.source.name}: evaluate returned {measured.metrics or 'nothing'}",
                 hint='return an "accuracy" or a finite "loss" for the held-out examples, or name another mean, as in '
                 "`best_by=max:dice`",
                 problem="wrong_shape",
             )
         return pool
 
-    def _evaluate(self, user: str, model: Vector, end: RoundEnd) -> dict[str, Any]:
+    def _evaluating_users(self) -> list[str]:
+        """Return the users that a cross-validation holds out, or else all whose data the code reads."""
+        users = self._code.unseen or self._code.data
+        return sorted(users) if users else [_NO_USER]
+
+    def _can_rank(self, pool: PooledSums) -> bool:
+        """Return whether the pooled means contain one by which the run can choose its best round."""
+        if not pool.examples:
+            return False
+        criteria = (self._config.criterion, Criterion("loss"), Criterion("accuracy", direction="max"))
+        return any(criterion.value(pool.score()) is not None for criterion in criteria)
+
+    def _evaluate(self, user: str, model: Vector, end: RoundEnd) -> Measured:
         """Call ``evaluate`` with the round, the seed and the state that it would get at a site."""
         if user == _NO_USER and end.states:
             self._metrics.warn(
                 "evaluate gets no state, because no user owns the held-out examples; with load, each does"
             )
-        return self._call(
-            "evaluate",
-            user,
+        call = Evaluate(
+            seeds=Seeds(derived_seed(self._config.seed, user, end.round)),
             parameters=model,
             round=end.round,
-            seed=derived_seed(self._config.seed, user, end.round),
             learning_rate=learning_rate_of(self._config, max(1, end.round)),
-            state=_as_array(end.states.get(user)),
-            control=None,
+            state=state_as_array(end.states.get(user)),
         )
+        return self._call_for(user, call)
 
-    def _select(self, user: str, part: int, shard: Ref | None, labels: Sequence[int | None] = ()) -> int | None:
-        """Give the code a user's examples. Return their number, or None if only the code's result has it."""
+    def _prepare_training(self, task: TaskAssigned) -> int | None:
+        """Give the code a task's examples. Return their number, or None if a Flower app reports it only later."""
+        if loaded := self._select(task.user):
+            return loaded.training
+        examples, labels = _labelled(self._data.pooled or self._decoded(task.shard), task.labels)
+        call = Take(training=examples, training_labels=labels, held_out=examples[:0], held_out_labels=[])
+        return self._process.call(call).training
+
+    def _prepare_evaluation(self, user: str) -> int | None:
+        """Do the same as ``_prepare_training`` for the held-out examples."""
+        if loaded := self._select(user):
+            return loaded.held_out
+        examples, labels = _labelled(self._decoded(self._data.dataset.held_out))
+        call = Take(training=examples[:0], training_labels=[], held_out=examples, held_out_labels=labels)
+        return self._process.call(call).held_out
+
+    def _select(self, user: str) -> Loaded | None:
+        """Direct the next calls to a user, and let the code load their data. Return None if it has no ``load``."""
         if not self._process.is_alive:
             # An earlier job of this worker has failed, and the caller may read this job's result first.
             del self._process
-        reply = self._process.call("select", site=user)
-        if path := self._code.data.get(user):
-            reply = reply or self._call("load", user, data=str(path.absolute()), held_out=None, node_config={})
-        else:
-            pooled = self._data.pooled if part == _TRAINING else None
-            examples, own = pooled or decode_examples(find(self._data.contents, on_server(shard)), None)
-            # A site's examples all have labels, so code that works there expects no others.
-            known = {at: it for at, it in enumerate(labels if own is None else own.tolist()) if it is not None}
-            given, none = examples[list(known)], examples[:0]
-            training, held_out = (given, none) if part == _TRAINING else (none, given)
-            reply = self._process.call("take", training=training, held_out=held_out, labels=[[*known.values()]] * 2)
-        size: int | None = reply["sizes"][part]
-        return size
+        selected = self._process.call(Select(user))
+        path = self._code.data.get(user)
+        if path is None:
+            return None
+        if selected.loaded:
+            return selected.loaded
+        return self._call_for(user, Load(Seeds(), data=str(path.absolute())))
 
-    def _call(self, name: str, user: str, **request: Any) -> dict[str, Any]:
+    def _decoded(self, shard: Ref | None) -> DecodedDataset:
+        return DecodedDataset(*decode_examples(find(self._data.contents, on_server(shard)), None))
+
+    def _call_for(self, user: str, call: Call[AnswerT]) -> AnswerT:
+        """Run a function of the code, and count its CPU time. An error names the user."""
         try:
-            reply = self._process.call(name, **request)
+            reply = self._process.timed_call(call)
         except OwnCodeError as error:
             raise OwnCodeError(f"{user}: {error.message}", hint=error.hint, problem=error.problem) from None
-        self.child_seconds += reply.get("cpu_s", 0.0)
-        return reply
+        self.child_seconds += reply.cpu_s
+        return reply.answer
 
 
-def _as_array(state: bytes | None) -> NDArray[np.uint8] | None:
-    return np.frombuffer(state, np.uint8) if state else None
+def _labelled(dataset: DecodedDataset, task_labels: Sequence[int | None] = ()) -> tuple[NDArray[Any], list[int | None]]:
+    """Return the examples that have a label, and these labels. ``task_labels`` count if the dataset has none.
+
+    A site's examples all have labels, so code that works there expects no others.
+    """
+    labels = task_labels if dataset.labels is None else dataset.labels.tolist()
+    rows = [row for row, label in enumerate(labels) if label is not None]
+    return dataset.examples[rows], [labels[row] for row in rows]

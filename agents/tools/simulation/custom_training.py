@@ -12,7 +12,9 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.agents.runtime.own_code.child.task import UserTask as UserTask
-from fedbus.agents.runtime.own_code.child.task import WrongResult, checked_result, split
+from fedbus.agents.runtime.own_code.child.task import checked_result
+from fedbus.agents.runtime.own_code.child.tensors import split
+from fedbus.agents.runtime.own_code.child.wrong_result import WrongResult
 from fedbus.agents.tools.simulation.learner import (
     EngineLearner,
     RoundInputs,

@@ -13,8 +13,8 @@ import logging
 import secrets
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
+from fedbus.agents.runtime.own_code.child.messages import Seeds
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.bus.process.files import replacing
 
@@ -39,14 +39,14 @@ def with_secret(setup: SiteSetup, folder: Path) -> SiteSetup:
     return replace(setup, secret=secret)
 
 
-def seeds_for(secret: bytes, seed: int, *facts: object) -> dict[str, Any]:
-    """Return the ``seed`` and the ``entropy`` of a request to the code. Without a secret, ``seed`` stays as it is.
+def seeds_for(secret: bytes, seed: int, *facts: object) -> Seeds:
+    """Return the seeds of a call of the code. Without a secret, ``seed`` stays as it is.
 
     Args:
         facts: JSON values that describe the call.
     """
     if not secret:
-        return {"seed": seed}
+        return Seeds(seed)
     digest = hmac.digest(secret, json.dumps([seed, *facts]).encode(), "sha512")
     # The two parts are independent, so a guess of the short seed reveals nothing about the global generators.
-    return {"seed": int.from_bytes(digest[:4]), "entropy": int.from_bytes(digest[32:])}
+    return Seeds(seed=int.from_bytes(digest[:4]), entropy=int.from_bytes(digest[32:]))

@@ -1,8 +1,9 @@
-"""Keep the training of a site's model alone from changing the files of its real training.
+"""Keep a user's own code from writing outside of one folder.
 
-The code gets a working folder of its own. An audit hook (PEP 578) raises an error before it writes anywhere else, for
-instance beside its data. This prevents mistakes, but it is not a sandbox. The hook misses the writes of other programs
-and of most compiled libraries.
+For comparison, a site can also train a model on its own data alone. That second process runs the same code, and must
+not change the files of the real, federated training, such as checkpoints. So it gets a working folder of its own, and
+an audit hook (PEP 578) raises an error before it writes anywhere else. This prevents mistakes, but it is not a sandbox.
+The hook misses the writes of other programs and of most compiled libraries.
 """
 
 from __future__ import annotations
@@ -86,11 +87,12 @@ class Confinement:
                 self._check(arguments[position])
 
     def _check(self, path: Any) -> None:
+        """Raise SharedFile unless the path or one of its parents is allowed. A descriptor or an open file passes."""
         if not isinstance(path, (str, bytes, os.PathLike)):
             return
-        real = inner = os.path.realpath(os.fsdecode(path))
-        while inner not in self._allowed:
-            if inner == os.path.dirname(inner):
+        real = ancestor = os.path.realpath(os.fsdecode(path))
+        while ancestor not in self._allowed:
+            if ancestor == os.path.dirname(ancestor):
                 self.refused = self.refused or real
                 raise SharedFile(real)
-            inner = os.path.dirname(inner)
+            ancestor = os.path.dirname(ancestor)

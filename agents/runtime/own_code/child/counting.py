@@ -1,7 +1,8 @@
-"""Count the examples in what ``load`` returns. The counts weigh a site, so a form that is ambiguous is refused.
+"""Count the examples in what a user's ``load`` returns: two parts, the training examples and the held-out ones.
 
+The counts weigh a site in the average, so an ambiguous form is refused, and the user can state the counts instead.
 The length of ``(x, y)``, of a dict of columns or of a DataLoader is not its number of examples. A list can hold either
-examples or columns. The other part helps to tell: both have the same columns, but rarely equally many examples.
+examples or columns. The other part helps to decide: both have the same columns, but rarely equally many examples.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import numbers
 from collections.abc import Sized
 from typing import Any
 
-from .task import WrongResult
+from .wrong_result import WrongResult
 
 MAX_COLUMNS = 8
 """A longer list or tuple holds examples, and no columns."""
@@ -106,6 +107,7 @@ def _count_in_loader(loader: Any) -> int:
 
 
 def _count_in_mapping(part: Any, other: Any) -> int:
+    """Return the number of examples in a dict of columns."""
     names = list(part.keys())
     if not names:
         return 0
@@ -120,6 +122,7 @@ def _count_in_mapping(part: Any, other: Any) -> int:
 
 
 def _count_in_sequence(part: Any, other: Any) -> int:
+    """Return the number of examples in a list or tuple. A long one holds examples, and a short one columns."""
     first_items = part[:MAX_COLUMNS]
     if not any(map(_is_collection, first_items)):
         return len(part)
@@ -156,7 +159,8 @@ def _is_record(item: Any) -> bool:
         has_label = any(isinstance(value, numbers.Number) for value in values)
         return has_label or not any(map(_is_collection, values))
     if isinstance(item, (tuple, list)) and len(item) <= MAX_COLUMNS:
-        return len({_is_collection(value) for value in item}) == 2
+        # A record mixes collections and single values.
+        return {_is_collection(value) for value in item} == {True, False}
     return False
 
 

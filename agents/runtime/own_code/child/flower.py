@@ -1,4 +1,8 @@
-"""Call a ClientApp of Flower in place of its runtime. The methods answer the same requests as those of ``Study``."""
+"""Call the ClientApp of a user's Flower app, in place of Flower's runtime, in the child process of own code.
+
+Each public method answers the call of the same name in ``messages``. It builds the Flower message that a ServerApp
+would send, and unpacks the app's reply. Each site is one of Flower's nodes.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ import pkgutil
 import sys
 import time
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from flwr.app import Array, ArrayRecord, ConfigRecord, Context, Message, Metadata, RecordDict
@@ -17,20 +21,29 @@ from flwr.compat.common import recorddict_compat as compat
 from flwr.proto import recorddict_pb2
 
 from .app_limits import NO_TRAINING, SECURE_AGGREGATION, SECURE_MODS
-from .task import ONLY_ARRAYS, WrongResult, joined, split
+from .messages import Described, Evaluate, Import, Load, Loaded, Measured, RunFacts, Train, TrainedModel
+from .tensors import joined, split
+from .wrong_result import ONLY_ARRAYS, WrongResult
 
-_FIRST_NODE = 2
-"""The id of the first site's node. Flower gives 1 to its server."""
+if TYPE_CHECKING:
+    from .messages import Metrics, Params, Vector
+
+_RUN_ID = 1
+_SERVER_NODE = 1
+"""The id that Flower gives to its server. The sites get the following ones."""
+_TIME_TO_LIVE_S = 1e9
+"""Long enough that no message expires. The parent enforces the run's time limit."""
 
 
 class FlowerApp:
-    """An app with the Message API, or with a ``client_fn``."""
+    """An app with the Message API, such as ``@app.train()``, or with the older ``client_fn``."""
 
-    def __init__(self, run: Any) -> None:
+    def __init__(self, code: Import, run: RunFacts) -> None:
+        self._code = code
         self._run = run
-        self._app = pkgutil.resolve_name(run.app)
+        self._app = pkgutil.resolve_name(code.app)
         self._has_client_fn = self._app._call is not None
-        self._node_config: dict[str, Any] = {}
+        self._node_config: Params = {}
         if any(getattr(mod, "__name__", "") in SECURE_MODS for mod in self._app._mods):
             raise WrongResult(*SECURE_AGGREGATION)
         if not self._handles("train"):
@@ -39,76 +52,83 @@ class FlowerApp:
     def _handles(self, call: str) -> bool:
         return self._has_client_fn or f"{call}.default" in self._app._registered_funcs
 
-    def describe(self, request: Any) -> dict[str, Any]:
-        """Say whether the app mentions the key under which it gets a separate file of held-out examples."""
-        return {"reads_held_out": any("held-out-path" in source for source in self._run.sources.values())}
+    def describe(self) -> Described:
+        """Report whether the app mentions the key under which it gets a separate file of held-out examples."""
+        return Described(reads_held_out=any("held-out-path" in source for source in self._code.sources.values()))
 
-    def load(self, request: Any) -> dict[str, Any]:
-        """Keep the node's config. An app tells its numbers of examples only with its results."""
-        site, sites = self._run.site, self._run.sites
-        config = {
-            "data-path": request.data,
-            "dataset-path": request.data,
-            "held-out-path": request.held_out or "",
-            "site": site,
-            "partition-id": sites.index(site),
-            "num-partitions": len(sites),
-            **request.node_config,
+    def load(self, call: Load) -> Loaded:
+        """Keep the node's config, from which the app reads its data in each call. An empty text removes a key."""
+        run = self._run
+        config: Params = {
+            "data-path": call.data,
+            "dataset-path": call.data,
+            "held-out-path": call.held_out or "",
+            "site": run.site,
+            "partition-id": run.sites.index(run.site),
+            "num-partitions": len(run.sites),
+            **call.node_config,
         }
         self._node_config = {name: value for name, value in config.items() if value != ""}
-        return {"sizes": [None, None]}
+        return Loaded(training=None, held_out=None)
 
-    def _content(self, request: Any) -> Any:
-        """Return the content of the message to the app, and free the request's parameters."""
-        arrays = split(request.parameters, self._run.shapes, self._run.dtypes)
-        del request.parameters
-        config = {"server-round": request.round, **self._run.params}
+    def _content(self, call: Train | Evaluate) -> Any:
+        """Return the content of the message to the app. It has a copy of the parameters, so the call's are freed."""
+        arrays = split(call.parameters, self._run.layout.shapes, self._run.layout.dtypes)
+        del call.parameters
+        config = {"server-round": call.round, **self._run.params}
         if not self._has_client_fn:
             record = ArrayRecord({name: Array(array) for name, array in arrays.items()})
             return RecordDict({"arrays": record, "config": ConfigRecord(config)})
         parameters = ndarrays_to_parameters([*arrays.values()])
-        if request.call == "train":
+        if isinstance(call, Train):
             return compat.fitins_to_recorddict(FitIns(parameters, config), False)
         return compat.evaluateins_to_recorddict(EvaluateIns(parameters, config), False)
 
-    def _ask(self, request: Any) -> tuple[Any, Any]:
-        """Return the content of the app's reply, and its state afterwards."""
-        run = self._run
-        node = _FIRST_NODE + run.sites.index(run.site)
+    def _context(self, call: Train | Evaluate, node: int) -> Any:
+        """Return Flower's Context of the site, with the state that its previous training left."""
         # A state can come from the server, so it must never be a pickle.
-        saved = recorddict_pb2.RecordDict.FromString(b"" if request.state is None else request.state.tobytes())
-        context = Context(1, node, dict(self._node_config), serde.recorddict_from_proto(saved), run.config | run.params)
-        metadata = Metadata(1, "task", 1, node, "", str(request.round), time.time(), 1e9, request.call)
-        reply = self._app(Message(content=self._content(request), metadata=metadata), context)
+        saved = b"" if call.state is None else call.state.tobytes()
+        state = serde.recorddict_from_proto(recorddict_pb2.RecordDict.FromString(saved))
+        run_config = {**self._code.app_config, **self._run.params}
+        return Context(_RUN_ID, node, dict(self._node_config), state, run_config)
+
+    def _ask(self, call: Train | Evaluate) -> tuple[Any, Any]:
+        """Return the content of the app's reply, and its state afterwards."""
+        node = _SERVER_NODE + 1 + self._run.sites.index(self._run.site)
+        context = self._context(call, node)
+        group = str(call.round)
+        metadata = Metadata(_RUN_ID, "task", _SERVER_NODE, node, "", group, time.time(), _TIME_TO_LIVE_S, call.name)
+        reply = self._app(Message(content=self._content(call), metadata=metadata), context)
         if not isinstance(reply, Message):
             raise WrongResult(f"the app returned a {type(reply).__name__}", "return a Message")
         if reply.has_error():
             raise RuntimeError(f"the app replied with an error: {reply.error.reason}")
         return reply.content, context.state
 
-    def train(self, request: Any) -> dict[str, Any]:
+    def train(self, call: Train) -> TrainedModel:
         """Return the trained parameters, the number of examples, the new state and the metrics."""
-        if request.has_control:
+        if call.has_control:
             raise WrongResult("a Flower app returns no control variate", "use another strategy than scaffold")
         with _measured_loaders() as rows_by_batches:
-            content, state = self._ask(request)
+            content, state = self._ask(call)
         if self._has_client_fn:
             arrays, examples, metrics = _result_of_fit(content)
         else:
-            arrays = {name: each.numpy() for record in content.array_records.values() for name, each in record.items()}
+            records = content.array_records.values()
+            arrays = {name: array.numpy() for record in records for name, array in record.items()}
             examples, metrics = _metrics(content)
-        kept = np.frombuffer(serde.recorddict_to_proto(state).SerializeToString(), np.uint8)
-        has_state = len(kept) or request.state is not None
-        return {
-            "parameters": self._parameters(arrays, examples),
-            "state": kept if has_state else None,
-            "examples": examples,
-            "loader_rows": rows_by_batches.get(examples),
-            "metrics": _numeric(metrics),
-        }
+        new_state = np.frombuffer(serde.recorddict_to_proto(state).SerializeToString(), np.uint8)
+        # An empty state is returned only to replace an earlier one.
+        has_state = len(new_state) > 0 or call.state is not None
+        return TrainedModel(
+            parameters=self._parameters(arrays, examples),
+            state=new_state if has_state else None,
+            measured=Measured(_numeric(metrics), examples, rows_by_batches.get(examples)),
+        )
 
-    def _parameters(self, arrays: dict[str, Any], examples: int) -> Any:
-        shapes = self._run.shapes
+    def _parameters(self, arrays: dict[str, Any], examples: int) -> Vector:
+        """Return the app's arrays as one vector. Arrays that are named 0, 1 and so on are matched by position."""
+        shapes = self._run.layout.shapes
         if {(array.dtype.name, array.ndim) for array in arrays.values()} == {("uint8", 1)}:
             raise WrongResult("the app returned its model as bytes", ONLY_ARRAYS)
         if len(arrays) != len(shapes) or examples < 1:
@@ -120,21 +140,21 @@ class FlowerApp:
             arrays = {name: arrays[str(index)] for index, name in enumerate(shapes)}
         return joined(arrays, shapes)
 
-    def evaluate(self, request: Any) -> dict[str, Any]:
-        """Return the number of examples and the metrics, or nothing if the app does not evaluate."""
+    def evaluate(self, call: Evaluate) -> Measured:
+        """Return the number of examples and the metrics, which are empty if the app does not evaluate."""
         if not self._handles("evaluate"):
-            return {}
+            return Measured(metrics={})
         with _measured_loaders() as rows_by_batches:
-            content, _ = self._ask(request)
+            content, _ = self._ask(call)
         if self._has_client_fn:
             result = compat.recorddict_to_evaluateres(content)
             if result.status.code.name == "EVALUATE_NOT_IMPLEMENTED":
-                return {}
+                return Measured(metrics={})
             examples = result.num_examples
             metrics = {**result.metrics, "loss": result.loss}
         else:
             examples, metrics = _metrics(content)
-        return {"examples": examples, "loader_rows": rows_by_batches.get(examples), "metrics": _numeric(metrics)}
+        return Measured(_numeric(metrics), examples, rows_by_batches.get(examples))
 
 
 def _result_of_fit(content: Any) -> tuple[dict[str, Any], int, dict[str, Any]]:
@@ -152,19 +172,20 @@ def _result_of_fit(content: Any) -> tuple[dict[str, Any], int, dict[str, Any]]:
 def _metrics(content: Any) -> tuple[int, dict[Any, Any]]:
     """Return the number of examples in a reply, and its other metrics."""
     metrics = {name: value for record in content.metric_records.values() for name, value in record.items()}
-    if (examples := metrics.pop("num-examples", metrics.pop("num_examples", None))) is None:
+    examples = metrics.pop("num-examples", metrics.pop("num_examples", None))
+    if examples is None:
         raise WrongResult("the app's reply has no metric num-examples", "add it, because it is the site's weight")
     return int(examples), metrics
 
 
-def _numeric(metrics: Mapping[str, Any]) -> dict[str, Any]:
+def _numeric(metrics: Mapping[str, object]) -> Metrics:
     """Return the metrics that are numbers or lists of numbers. A ``NumPyClient`` can also return texts."""
-    found: dict[str, Any] = {}
+    found: Metrics = {}
     for name, value in metrics.items():
         if isinstance(value, numbers.Real):
             found[name] = float(value)
         elif isinstance(value, list):
-            found[name] = [float(each) for each in value]
+            found[name] = [float(number) for number in value]
     return found
 
 

@@ -1,154 +1,170 @@
-"""Import the user's code, and answer the parent's requests until it closes the connection."""
+"""Answer the calls of fedbus in the child process that runs a user's own code.
+
+``CodeProcess`` in the parent starts ``serve``, and ``messages`` describes the calls. The user's code is either a Python
+file with functions such as ``train`` (a ``Study``) or a Flower app. Whatever it raises goes back as a reply.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import functools
-import importlib.util
+import importlib
 import os
 import socket
-import sys
 import time
 import traceback
-from collections.abc import Callable, Mapping
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from pathlib import Path
-from types import ModuleType, SimpleNamespace
-from typing import Any
+from collections.abc import Callable
+from dataclasses import replace
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
 
-from .confinement import NATIVE_WRITERS, Confinement
+from . import messages
+from .confinement import Confinement
+from .importing import import_file, use_sources
+from .messages import Answered, AnswerT, Call, Done, FirstModel, Loaded, RunFacts, SeededCall, Seeds, Selected
 from .seeding import Seeder
 from .study import Study
-from .task import WrongResult, first_model
-from .wire import Wire
+from .tensors import first_model
+from .wire import Message, Wire
+from .wrong_result import WrongResult
 
+if TYPE_CHECKING:
+    from .flower import FlowerApp
 
-class _Loader(SourceFileLoader):
-    """Runs the sources that the parent has hashed, whatever the files hold by now.
-
-    Attributes:
-        after_import: gets each module of ``NATIVE_WRITERS``, such as torch, once it is imported.
-    """
-
-    sources: Mapping[str, str] = {}
-    after_import: Callable[[ModuleType], None]
-
-    @classmethod
-    def find_spec(cls, name: str, path: Any, target: Any = None) -> ModuleSpec | None:
-        spec = PathFinder.find_spec(name, path)
-        if spec and spec.origin and (name in NATIVE_WRITERS or spec.origin in cls.sources):
-            spec.loader = cls(name, spec.origin)
-        return spec
-
-    def get_code(self, fullname: str) -> Any:
-        if self.path not in self.sources:
-            return super().get_code(fullname)
-        return self.source_to_code(self.sources[self.path].encode("latin-1"), self.path)
-
-    def exec_module(self, module: ModuleType) -> None:
-        super().exec_module(module)
-        if self.name in NATIVE_WRITERS:
-            _Loader.after_import(module)
-
-
-def _import(run: Any) -> Any:
-    """Import the code. Return a function that makes the object which answers for one site."""
-    _Loader.sources = run.sources
-    sys.meta_path.insert(sys.meta_path.index(PathFinder), _Loader)
-    sys.path.insert(0, run.folder)
-    if run.app:
-        from .flower import FlowerApp
-
-        return FlowerApp
-    (path,) = sys.argv[:] = list(run.sources)[:1]
-    name = Path(path).stem
-    loader = _Loader(f"own_{name}" if name in sys.modules else name, path)
-    spec: Any = importlib.util.spec_from_loader(loader.name, loader)
-    module = sys.modules[loader.name] = importlib.util.module_from_spec(spec)
-    loader.exec_module(module)
-    return functools.partial(Study, module)
-
-
-def _traceback(error: BaseException) -> str:
-    """Return the text of an error, from the first frame of the user's code."""
-    frames, ours = error.__traceback__, (os.path.dirname(__file__), "<frozen")
-    while frames and frames.tb_frame.f_code.co_filename.startswith(ours):
-        frames = frames.tb_next
-    return "".join(traceback.format_exception(type(error), error, frames)).rstrip()
-
-
-class _Session:
-    """Answers the requests of the parent, for one site or for all users of a simulation."""
-
-    def __init__(self) -> None:
-        self._seeder = Seeder()
-        self._confinement: Confinement | None = None
-        self._run: dict[str, Any] = {}
-        self._new_code: Any = None
-        self._code: Any = None
-        # A simulation selects its users in turn, and each loads its data once.
-        self._loaded: dict[str, tuple[Any, dict[str, Any]]] = {}
-        _Loader.after_import = self._prepare
-
-    def answer(self, request: Any) -> dict[str, Any]:
-        """Return the reply to a request, or the description of its error."""
-        try:
-            self._seeder.seed(request.seed, request.entropy)
-            reply = self._reply(request)
-        except WrongResult as error:
-            reply = {"wrong": error.args}
-        except BaseException as error:
-            reply = {
-                "raised": _traceback(error),
-                "lacks_package": isinstance(error, ImportError),
-                "lacks_key": isinstance(error, KeyError),
-            }
-        # The code may have caught the error, and gone on without its file.
-        if self._confinement and self._confinement.refused:
-            return {"shared_file": self._confinement.refused}
-        return reply
-
-    def _reply(self, request: Any) -> dict[str, Any]:
-        if request.call == "confine":
-            self._confinement = Confinement(request.folder)
-            return {}
-        if request.call == "import":
-            self._new_code = _import(request)
-            return self._select(request)
-        if request.call == "select":
-            return self._select(request)
-        if request.call == "torch.load":
-            return first_model(importlib.import_module("torch").load(request.path, "cpu", weights_only=True))
-        began = time.process_time()
-        reply: dict[str, Any] = getattr(self._code, request.call)(request)
-        reply["cpu_s"] = time.process_time() - began
-        if request.call == "load":
-            self._loaded[self._run["site"]] = self._code, reply
-        return reply
-
-    def _select(self, request: Any) -> dict[str, Any]:
-        """Turn to the site that the request names. Return the reply of its ``load``, if it has loaded its data."""
-        run = self._run
-        run.update(vars(request))
-        run["shapes"] = {name: tuple(shape) for name, shape in run["shapes"].items()}
-        if run.get("site") in self._loaded:
-            self._code, reply = self._loaded[run["site"]]
-            return reply
-        self._code = self._new_code(SimpleNamespace(**run))
-        return {}
-
-    def _prepare(self, module: ModuleType) -> None:
-        if module.__name__ == "torch":
-            self._seeder.seed_torch(module)
-        if self._confinement:
-            self._confinement.guard(module)
+    Code = Study | FlowerApp
 
 
 def serve(descriptor: int) -> None:
-    """Answer the requests on a socket."""
+    """Answer the calls on a socket until the parent closes it."""
     os.set_inheritable(descriptor, False)
     wire = Wire(socket.socket(fileno=descriptor))
     session = _Session()
     with contextlib.suppress(ConnectionError):
         while True:
-            wire.send(session.answer(SimpleNamespace(**wire.receive())))
+            # A variable for the call or the reply would keep a model in memory during the next call.
+            wire.send(session.reply_to(wire.receive()))
+
+
+class _Session:
+    """The state of the child, which serves one site or all users of a simulation."""
+
+    # `Import` sets these three.
+    _run: RunFacts
+    _new_code: Callable[[RunFacts], Code]
+    _code: Code
+    """The code with the examples of the site, or of the selected user."""
+
+    def __init__(self) -> None:
+        self._seeder = Seeder()
+        self._confinement: Confinement | None = None
+        # A simulation selects its users in turn, and each loads its data once.
+        self._loaded_users: dict[str, tuple[Code, Loaded]] = {}
+
+    def reply_to(self, call: Message) -> Answered[Message] | messages.Failure:
+        """Return the answer to a call, or the description of its failure."""
+        assert isinstance(call, Call)
+        reply = self._attempt(call)
+        # The code may have caught the error, and gone on without its file.
+        if self._confinement and self._confinement.refused:
+            return messages.WroteOutside(self._confinement.refused)
+        return reply
+
+    def _attempt(self, call: Call[Any]) -> Answered[Message] | messages.Failure:
+        seeds = call.seeds if isinstance(call, SeededCall) else Seeds()
+        try:
+            self._seeder.seed(seeds.seed, seeds.entropy)
+            began = time.process_time()
+            answer = self._answer(call)
+            return Answered(answer, cpu_s=time.process_time() - began)
+        except WrongResult as error:
+            return messages.ReturnedWrongResult(error.message, error.hint)
+        except BaseException as error:
+            return messages.Raised(
+                _users_traceback(error),
+                lacks_package=isinstance(error, ImportError),
+                lacks_key=isinstance(error, KeyError),
+            )
+
+    def _answer(self, call: Call[Any]) -> Message:
+        if isinstance(call, messages.Confine):
+            return _answering(call, self._confine(call))
+        if isinstance(call, messages.Import):
+            return _answering(call, self._import(call))
+        if isinstance(call, messages.Select):
+            return _answering(call, self._select(call))
+        if isinstance(call, messages.ReadStateDict):
+            return _answering(call, _read_state_dict(call.path))
+        if isinstance(call, messages.Describe):
+            return _answering(call, self._code.describe())
+        if isinstance(call, messages.Load):
+            return _answering(call, self._load(call))
+        if isinstance(call, messages.Train):
+            return _answering(call, self._code.train(call))
+        if isinstance(call, messages.Evaluate):
+            return _answering(call, self._code.evaluate(call))
+        # The parent sends none of the following to a Flower app.
+        if isinstance(self._code, Study):
+            if isinstance(call, messages.Initial):
+                return _answering(call, self._code.initial())
+            if isinstance(call, messages.Take):
+                return _answering(call, self._code.take(call))
+            if isinstance(call, messages.Save):
+                return _answering(call, self._code.save(call))
+        raise NotImplementedError(call.name)
+
+    def _confine(self, call: messages.Confine) -> Done:
+        self._confinement = Confinement(call.folder)
+        return Done()
+
+    def _import(self, call: messages.Import) -> Done:
+        use_sources(call.folder, call.sources, after_import=self._prepare_library)
+        if call.app:
+            # This imports flwr, which the Python of a plain file need not have.
+            from .flower import FlowerApp
+
+            self._new_code = functools.partial(FlowerApp, call)
+        else:
+            main_file = next(iter(call.sources))
+            self._new_code = functools.partial(Study, import_file(main_file))
+        self._run = call.run
+        self._code = self._new_code(call.run)
+        return Done()
+
+    def _prepare_library(self, library: ModuleType) -> None:
+        """Seed and confine a library that the code has imported in the middle of a call."""
+        if library.__name__ == "torch":
+            self._seeder.seed_torch(library)
+        if self._confinement:
+            self._confinement.guard(library)
+
+    def _select(self, call: messages.Select) -> Selected:
+        self._run = replace(self._run, site=call.user, layout=call.layout or self._run.layout)
+        if call.user in self._loaded_users:
+            self._code, loaded = self._loaded_users[call.user]
+            return Selected(loaded)
+        self._code = self._new_code(self._run)
+        return Selected(loaded=None)
+
+    def _load(self, call: messages.Load) -> Loaded:
+        loaded = self._code.load(call)
+        self._loaded_users[self._run.site] = (self._code, loaded)
+        return loaded
+
+
+def _answering(call: Call[AnswerT], answer: AnswerT) -> Message:
+    """Return the answer as it is. The signature makes mypy check that it has the type which the call names."""
+    return answer
+
+
+def _read_state_dict(path: str) -> FirstModel:
+    torch = importlib.import_module("torch")
+    return first_model(torch.load(path, "cpu", weights_only=True))
+
+
+def _users_traceback(error: BaseException) -> str:
+    """Return the text of an error, without the first frames, which belong to this package and to importlib."""
+    hidden_files = (os.path.dirname(__file__), "<frozen")
+    frames = error.__traceback__
+    while frames and frames.tb_frame.f_code.co_filename.startswith(hidden_files):
+        frames = frames.tb_next
+    return "".join(traceback.format_exception(type(error), error, frames)).rstrip()

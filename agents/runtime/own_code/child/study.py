@@ -1,77 +1,113 @@
-"""Call the functions of a user's file. Each method answers one kind of request."""
+"""Call the functions of a user's Python file, such as study.py, in the child process of own code.
+
+Each public method answers the call of the same name in ``messages``. A result of the wrong form raises ``WrongResult``.
+"""
 
 from __future__ import annotations
 
 import inspect
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
 from .counting import counted
-from .task import UserTask, WrongResult, as_array, checked_result, first_model, split
+from .messages import (
+    Described,
+    Done,
+    Evaluate,
+    FirstModel,
+    Load,
+    Loaded,
+    Measured,
+    RunFacts,
+    Save,
+    Take,
+    Train,
+    TrainedModel,
+)
+from .task import UserTask, checked_result
+from .tensors import as_array, first_model, split
+from .wrong_result import WrongResult
+
+if TYPE_CHECKING:
+    from .messages import Metrics, Vector
+
+
+class _Part(NamedTuple):
+    """The training examples or the held-out ones. ``examples`` is called only if the code uses ``task.examples``."""
+
+    examples: Callable[[], Any]
+    labels: tuple[int | None, ...] = ()
 
 
 class Study:
     """A file with ``train``, and any of ``initial``, ``load``, ``evaluate`` and ``save``."""
 
-    def __init__(self, module: ModuleType, run: Any) -> None:
-        self._module, self._run = module, run
-        self._parts: list[tuple[Any, tuple[int | None, ...]]] = []
+    # `load` or `take` sets these.
+    _training: _Part
+    _held_out: _Part
 
-    def _takes(self, function: str, argument: str) -> bool:
-        return argument in inspect.signature(getattr(self._module, function)).parameters
+    def __init__(self, module: ModuleType, run: RunFacts) -> None:
+        self._module = module
+        self._run = run
 
-    def _call(self, function: str, *arguments: Any, **offered: Any) -> Any:
-        """Call a function, also with those of ``params`` and the offered arguments that it names."""
+    def _call(self, function: Callable[..., Any], *arguments: object, **offered: object) -> Any:
+        """Call a function of the file. It gets ``params`` and each offered argument only if it names them."""
         offered["params"] = dict(self._run.params)
-        names = list(inspect.signature(getattr(self._module, function)).parameters)[len(arguments) :]
-        return getattr(self._module, function)(*arguments, **{name: offered[name] for name in names if name in offered})
+        further_names = list(inspect.signature(function).parameters)[len(arguments) :]
+        wanted = {name: offered[name] for name in further_names if name in offered}
+        return function(*arguments, **wanted)
 
-    def describe(self, request: Any) -> dict[str, Any]:
-        """Say whether ``load`` can read a separate file of held-out examples."""
-        return {"reads_held_out": self._takes("load", "held_out")}
+    def describe(self) -> Described:
+        """Report whether ``load`` can read a separate file of held-out examples."""
+        return Described(reads_held_out="held_out" in inspect.signature(self._module.load).parameters)
 
-    def initial(self, request: Any) -> dict[str, Any]:
+    def initial(self) -> FirstModel:
         """Return the first model."""
-        return first_model(self._call("initial"))
+        return first_model(self._call(self._module.initial))
 
-    def load(self, request: Any) -> dict[str, Any]:
+    def load(self, call: Load) -> Loaded:
         """Let the code read the data, and return the numbers of training and held-out examples."""
-        held_out = Path(request.held_out) if request.held_out else None
-        parts, sizes = counted(self._call("load", Path(request.data), held_out=held_out))
-        self._parts = [(lambda part=part: part, ()) for part in parts]
-        return {"sizes": sizes}
+        held_out_path = Path(call.held_out) if call.held_out else None
+        result = self._call(self._module.load, Path(call.data), held_out=held_out_path)
+        (training, held_out), sizes = counted(result)
+        self._training = _Part(lambda: training)
+        self._held_out = _Part(lambda: held_out)
+        return Loaded(*sizes)
 
-    def take(self, request: Any) -> dict[str, Any]:
+    def take(self, call: Take) -> Loaded:
         """Keep the examples that fedbus has read. Each task gets a copy, which it may change."""
-        parts = request.training, request.held_out
-        self._parts = [(part.copy, tuple(request.labels[index])) for index, part in enumerate(parts)]
-        return {"sizes": [len(part) for part in parts]}
+        self._training = _Part(call.training.copy, tuple(call.training_labels))
+        self._held_out = _Part(call.held_out.copy, tuple(call.held_out_labels))
+        return Loaded(len(call.training), len(call.held_out))
 
-    def _task(self, request: Any, part: int) -> UserTask:
-        run, (examples, labels) = self._run, self._parts[part]
+    def _tensors(self, parameters: Vector) -> Any:
+        layout = self._run.layout
+        return split(parameters, layout.shapes, layout.dtypes)
+
+    def _task(self, call: Train | Evaluate, part: _Part) -> UserTask:
         return UserTask(
-            run.site,
-            request.round,
-            request.seed,
-            labels,
-            request.learning_rate,
-            examples,
-            None if request.state is None else request.state.view(np.float32),
-            request.control,
-            dict(run.shapes),
-            dict(run.params),
-            lambda: split(request.parameters, run.shapes, run.dtypes),
+            user=self._run.site,
+            round=call.round,
+            seed=call.seeds.seed,
+            labels=part.labels,
+            learning_rate=call.learning_rate,
+            _decode=part.examples,
+            state=None if call.state is None else call.state.view(np.float32),
+            control=call.control,
+            shapes=dict(self._run.layout.shapes),
+            params=dict(self._run.params),
+            _split=lambda: self._tensors(call.parameters),
         )
 
-    def train(self, request: Any) -> dict[str, Any]:
-        """Return the trained parameters, the new state, and the metrics of the training."""
-        task = self._task(request, 0)
-        result = self._module.train(request.parameters, task)
-        metrics = {}
+    def train(self, call: Train) -> TrainedModel:
+        """Call ``train``, which returns a model, a model and a state, or a model, a state and metrics."""
+        task = self._task(call, self._training)
+        result = self._module.train(call.parameters, task)
+        metrics: Metrics = {}
         if isinstance(result, tuple) and len(result) == 3:
             metrics = _metrics_in("train", result[2], 'return model, state, {"train_loss": 0.3}')
             result = result[:2]
@@ -81,21 +117,21 @@ class Study:
                 "train returned a dict as its state, which has to be a float32 vector",
                 'metrics come third, as in: return model, None, {"train_loss": 0.3}',
             )
-        trained, state = checked_result(result, task, has_control=request.has_control)
-        return {"parameters": trained, "state": state, "metrics": metrics}
+        trained, state = checked_result(result, task, has_control=call.has_control)
+        return TrainedModel(trained, state, Measured(metrics))
 
-    def evaluate(self, request: Any) -> dict[str, Any]:
+    def evaluate(self, call: Evaluate) -> Measured:
         """Return named means over the held-out examples."""
-        result = self._module.evaluate(request.parameters, self._task(request, 1))
-        return {"metrics": _metrics_in("evaluate", result, 'return {"loss": 0.3, ...}')}
+        result = self._module.evaluate(call.parameters, self._task(call, self._held_out))
+        return Measured(_metrics_in("evaluate", result, 'return {"loss": 0.3, ...}'))
 
-    def save(self, request: Any) -> dict[str, Any]:
+    def save(self, call: Save) -> Done:
         """Let the code write a model in its own format."""
-        self._call("save", split(request.parameters, self._run.shapes, self._run.dtypes), Path(request.folder))
-        return {}
+        self._call(self._module.save, self._tensors(call.parameters), Path(call.folder))
+        return Done()
 
 
-def _metrics_in(function: str, result: Any, hint: str) -> dict[str, Any]:
+def _metrics_in(function: str, result: object, hint: str) -> Metrics:
     """Return a float or a list of floats for each name in the result of a function."""
     if not isinstance(result, Mapping):
         raise WrongResult(f"{function} returned a {type(result).__name__} as its metrics, and not a dict", hint)

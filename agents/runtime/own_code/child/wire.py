@@ -1,45 +1,106 @@
-"""Exchange messages over a socket. Each has a length, JSON of that length, and the raw bytes of named arrays."""
+"""Carry the messages of ``messages.py`` over a socket, between fedbus and the child process of own code.
+
+A message travels as the length of its head (8 bytes, little-endian), the head as JSON, and the raw bytes of its arrays.
+Unlike a pickle, this works between any two versions of Python and numpy, and does not copy a model.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import socket
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, TypedDict
 
 import numpy as np
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
+_MESSAGE_TYPES: dict[str, type[Message]] = {}
+
+
+class Message:
+    """The base of the dataclasses that can travel. Each field is a JSON value, an array, or another message."""
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        _MESSAGE_TYPES[cls.__name__] = cls
+
+
+class _Head(TypedDict):
+    """A message without the contents of its arrays.
+
+    Attributes:
+        arrays: the numpy type and the shape of each array.
+        parts: the fields that are messages. The contents of their arrays follow those of ``arrays``.
+    """
+
+    type: str
+    values: dict[str, object]
+    arrays: dict[str, tuple[str, Sequence[int]]]
+    parts: dict[str, _Head]
+
+
+def _taken_apart(message: Message) -> tuple[_Head, list[NDArray[Any]]]:
+    """Return the head of a message, and its arrays in the order in which they travel."""
+    head = _Head(type=type(message).__name__, values={}, arrays={}, parts={})
+    arrays = []
+    arrays_of_parts = []
+    for name, value in vars(message).items():
+        if isinstance(value, np.ndarray):
+            head["arrays"][name] = (value.dtype.str, value.shape)
+            arrays.append(value)
+        elif isinstance(value, Message):
+            head["parts"][name], inner_arrays = _taken_apart(value)
+            arrays_of_parts += inner_arrays
+        else:
+            head["values"][name] = value
+    return head, arrays + arrays_of_parts
 
 
 class Wire:
     """One end of a connection. It calls ``check`` before each transfer, and after each timeout of the socket."""
 
     def __init__(self, connection: socket.socket, check: Callable[[], None] = lambda: None) -> None:
-        self._socket, self._check = connection, check
+        self._socket = connection
+        self._check = check
 
-    def send(self, message: Mapping[str, Any]) -> None:
-        """Send JSON values and arrays. A contiguous array is not copied."""
-        arrays = {name: value for name, value in message.items() if isinstance(value, np.ndarray)}
-        values = {name: value for name, value in message.items() if name not in arrays}
-        head = json.dumps([values, [(name, each.dtype.str, each.shape) for name, each in arrays.items()]]).encode()
-        for array in (np.frombuffer(len(head).to_bytes(8, "little") + head, np.uint8), *arrays.values()):
+    def send(self, message: Message) -> None:
+        """Send a message. A contiguous array is not copied."""
+        head, arrays = _taken_apart(message)
+        text = json.dumps(head).encode()
+        length = len(text).to_bytes(8, "little")
+        self._move(self._socket.send, np.frombuffer(length + text, np.uint8))
+        for array in arrays:
             self._move(self._socket.send, array)
 
-    def receive(self) -> dict[str, Any]:
+    def receive(self) -> Message:
         """Return the next message. Raise ConnectionError if the other end is closed."""
-        values, arrays = json.loads(self._read("u1", self._read("<u8", 1).item()).tobytes())
-        return {**values, **{name: self._read(dtype, shape) for name, dtype, shape in arrays}}
+        length = self._read_array("<u8", [1]).item()
+        text = self._read_array("u1", [length]).tobytes()
+        return self._read_message(json.loads(text))
 
-    def _read(self, dtype: str, shape: Any) -> Any:
+    def _read_message(self, head: _Head) -> Message:
+        fields = head["values"]
+        for name, (dtype, shape) in head["arrays"].items():
+            fields[name] = self._read_array(dtype, shape)
+        for name, part in head["parts"].items():
+            fields[name] = self._read_message(part)
+        return _MESSAGE_TYPES[head["type"]](**fields)
+
+    def _read_array(self, dtype: str, shape: Sequence[int]) -> NDArray[Any]:
         array = np.empty(shape, dtype)
         self._move(self._socket.recv_into, array)
         return array
 
     def _move(self, transfer: Callable[[memoryview], int], array: Any) -> None:
+        """Send or receive all bytes of an array. ``transfer`` moves some of them, and returns their number."""
         rest = memoryview(array.ravel().view(np.uint8))
         while rest:
             self._check()
             with contextlib.suppress(socket.timeout):
-                if not (count := transfer(rest)):
+                count = transfer(rest)
+                if not count:
                     raise ConnectionResetError
                 rest = rest[count:]

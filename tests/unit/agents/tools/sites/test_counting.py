@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 from fedbus.agents.runtime.own_code.child.counting import counted
-from fedbus.agents.runtime.own_code.child.task import WrongResult
+from fedbus.agents.runtime.own_code.child.wrong_result import WrongResult
 
 FORMS = {
     "an array": lambda x, y: x,
