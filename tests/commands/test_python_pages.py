@@ -1,4 +1,4 @@
-"""Run the programs and commands of docs/python.md, docs/exports.md and the notebook."""
+"""Run the programs of docs/python.md, the exports of docs/guides/results.md, and the notebook."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.collector import collecting
 from tests.commands.conftest import ROOT, Shell, write_own_modules
 
 PROGRAMS = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "python.md").read_text(), re.DOTALL)
-EXPORTS = (ROOT / "docs" / "exports.md").read_text()
+EXPORTS = (ROOT / "docs" / "guides" / "results.md").read_text()
 
 
 @pytest.mark.docs
