@@ -38,7 +38,8 @@ class Times:
 
 def measure(parameters: int, updates: int, encoding: str, folder: Path) -> Times:
     """Time each operation. They alternate, so that other load on the machine affects all of them alike."""
-    files, deltas = [], []
+    files = []
+    deltas = []
     for seed in range(2):
         delta = np.random.default_rng(seed).normal(0, 0.01, parameters).astype(np.float32)
         path = folder / f"{seed}"
@@ -47,10 +48,13 @@ def measure(parameters: int, updates: int, encoding: str, folder: Path) -> Times
         deltas.append(files[-1].view("<f4") if encoding == "float32" else delta)
     # Half of an update's norm, so that every update is clipped.
     clip_norm = update_norm(files[0], encoding, parameters) / 2
-    total, clipped_total, plain = FixedPointSum(parameters), FixedPointSum(parameters), np.zeros(parameters, np.float32)
+    total = FixedPointSum(parameters)
+    clipped_total = FixedPointSum(parameters)
+    plain = np.zeros(parameters, np.float32)
     times = Times()
     for index in range(updates):
-        data, delta = files[index % 2], deltas[index % 2]
+        data = files[index % 2]
+        delta = deltas[index % 2]
         times.hashed += _seconds(hashlib.sha256, data.data)
         times.added += _seconds(_add, total, data, encoding, None)
         times.clipped += _seconds(_add, clipped_total, data, encoding, clip_norm)
@@ -77,7 +81,9 @@ def main() -> None:
     parser.add_argument("--updates", type=int, default=100)
     parser.add_argument("--encoding", default="float32")
     arguments = parser.parse_args()
-    parameters, updates, encoding = arguments.parameters, arguments.updates, arguments.encoding
+    parameters = arguments.parameters
+    updates = arguments.updates
+    encoding = arguments.encoding
     with tempfile.TemporaryDirectory() as folder:
         # Warm up with two updates. The reported growth is then only the memory that further updates add.
         measure(parameters, 2, encoding, Path(folder))

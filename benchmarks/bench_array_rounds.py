@@ -37,16 +37,23 @@ from fedbus.artifacts.manifest import STEP, load_manifest
 
 def array_rounds(run: SimulatedBus, folder: Path, *, trains: bool, hashes: bool) -> float:
     """Repeat the rounds of a run whose users have equally many examples, and return the median seconds of one."""
-    manifest, config, read = load_manifest(folder), run.started.config, run.bus.objects.read
-    kind, events = open_task_type(config.kind, manifest.model), [it.event.data for it in run.bus.log]
+    manifest = load_manifest(folder)
+    config = run.started.config
+    read = run.bus.objects.read
+    kind = open_task_type(config.kind, manifest.model)
+    events = [stored.event.data for stored in run.bus.log]
     engine = ManyUsersEngine(manifest, {role: folder / file.path for role, file in manifest.files_of(STEP).items()})
-    model, seconds, size = np.frombuffer(read(run.started.base_model), np.float32), [], config.images_per_user
-    for _, group in groupby((it for it in events if isinstance(it, TaskAssigned)), lambda task: task.round):
-        tasks, began = list(group), time.perf_counter()
+    model = np.frombuffer(read(run.started.base_model), np.float32)
+    seconds = []
+    size = config.images_per_user
+    assignments = (event for event in events if isinstance(event, TaskAssigned))
+    for _, group in groupby(assignments, lambda task: task.round):
+        tasks = list(group)
+        began = time.perf_counter()
         if trains:
-            inputs = kind.inputs(np.concatenate([kind.decode(read(on_server(it.shard))).examples for it in tasks]))
-            labels = np.array([it.labels for it in tasks]).ravel()
-            order = np.array([shuffled_batches(range(size), config.steps.batch_size or 1, it.seed) for it in tasks])
+            inputs = kind.inputs(np.concatenate([kind.decode(read(on_server(task.shard))).examples for task in tasks]))
+            labels = np.array([task.labels for task in tasks]).ravel()
+            order = np.array([shuffled_batches(range(size), config.steps.batch_size or 1, task.seed) for task in tasks])
             engine.begin(model, config.training.learning_rate, len(tasks))
             for batch in order.swapaxes(0, 1) + size * np.arange(len(tasks))[:, None]:
                 engine.train_step(range(len(tasks)), [*inputs[batch]], [*labels[batch]])
@@ -66,7 +73,8 @@ def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
     for name, trains in (("empty", False), ("lr-mnist", True)):
         prepare(WORKLOADS[name], folder := BUILD / "tasks" / name)
-        file, turns = resolve_settings(json.loads((folder / SETTINGS).read_text()), Path()), []
+        file = resolve_settings(json.loads((folder / SETTINGS).read_text()), Path())
+        turns = []
         for _ in range(5):
             options = SimulationOptions(1, together=True, predictions=False, train=None if trains else unchanged)
             run = simulate("bench", file.config, file.sources, options)

@@ -107,7 +107,8 @@ async def measure(arguments: argparse.Namespace) -> list[tuple[float, float]]:
             Bus.connect(system.connection.settings(), name="bench", wait_s=10) as bus,
         ):
             for index, life in enumerate(LIVES):
-                run, before = f"churn-{index}", await granted(system)
+                run = f"churn-{index}"
+                before = await granted(system)
                 settings = {
                     "users": arguments.users,
                     "examples_per_user": 2,

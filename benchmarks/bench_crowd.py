@@ -8,7 +8,7 @@ from __future__ import annotations
 import argparse
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -103,10 +103,14 @@ def compare(name: str, planned: Round, turns: int, threads: int) -> None:
     tasks = planned.tasks(np.fromfile(files["trainable"], "<f4"))
     engine = StepEngine(manifest, files, threads=threads)
     crowd = ManyUsersEngine(manifest, files, threads=threads)
-    ways: list[Callable[[], list[TaskResult]]] = [
-        lambda: [run_task(task, kind, engine, lambda _: None, time.monotonic) for task in tasks],
-        lambda: run_tasks(tasks, kind, crowd, time.monotonic),
-    ]
+
+    def one_by_one() -> list[TaskResult]:
+        return [run_task(task, kind, engine, lambda _: None, time.monotonic) for task in tasks]
+
+    def all_at_once() -> list[TaskResult]:
+        return run_tasks(tasks, kind, crowd, time.monotonic)
+
+    ways = [one_by_one, all_at_once]
     check(*(way() for way in ways))
     times: list[list[float]] = [[], []]
     for _ in range(turns):

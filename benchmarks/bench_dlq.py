@@ -18,7 +18,8 @@ from fedbus.bus.broker.topology import DLQ_STREAM, MAX_DEAD_LETTER_BYTES, MAX_DE
 from fedbus.bus.client import Bus
 from fedbus.bus.stream.dead_letters import REASON
 
-REPEATS, BATCH = 5, 200
+REPEATS = 5
+BATCH = 200
 BODY = b"x" * (MAX_DEAD_LETTER_BYTES // MAX_DEAD_LETTERS - 512)
 """A large body with which the stream still reaches its limit of messages before its limit of bytes.
 

@@ -49,11 +49,14 @@ def run(encoding: str, rounds: int, users: int) -> Outcome:
     """Run the default task with an encoding."""
     manifest = load_manifest(DEFAULT_ARTIFACTS)
     paths = artifact_paths(manifest, DEFAULT_ARTIFACTS)
-    engine, kind = open_engine(manifest, paths), open_task_type(manifest.kind, manifest.model)
-    dataset, held_out = load_dataset(DEFAULT_USERS_DATA), load_dataset(DEFAULT_HELD_OUT_DATA)
+    engine = open_engine(manifest, paths)
+    kind = open_task_type(manifest.kind, manifest.model)
+    dataset = load_dataset(DEFAULT_USERS_DATA)
+    held_out = load_dataset(DEFAULT_HELD_OUT_DATA)
     owned = partition(dataset, users, 20, "in-order", seed=0)
     model = np.fromfile(paths["trainable"], "<f4").astype(np.float32)
-    first, size = np.zeros(len(model)), 0
+    first = np.zeros(len(model))
+    size = 0
     for number in range(1, rounds + 1):
         rate = manifest.optimizer.learning_rate * LEARNING_RATE_DECAY ** (number - 1)
         spec = TaskSpec(
@@ -69,7 +72,8 @@ def run(encoding: str, rounds: int, users: int) -> Outcome:
         )
         total = FixedPointSum(len(model))
         for user, indices in enumerate(owned):
-            name, truth = user_name(user, users), dataset.labels[indices].tolist()
+            name = user_name(user, users)
+            truth = dataset.labels[indices].tolist()
             labels = simulated_labels(truth, len(dataset.classes), error_rate=0.05, seed=0, user=name)
             seed = number * 100_000 + user
             task = TaskAssigned(run="bench", round=number, user=name, shard=REF, labels=labels, spec=REF, seed=seed)

@@ -41,8 +41,10 @@ from fedbus.artifacts.model_input import input_of
 from fedbus.data.images.decoding import read_image
 
 Floats = NDArray[np.float32]
-TRAINING_PHONES, TEST_PHONES = range(30), range(30, 40)
-TIMED_PHOTOS, TIMED_MS = 10, 5_000
+TRAINING_PHONES = range(30)
+TEST_PHONES = range(30, 40)
+TIMED_PHOTOS = 10
+TIMED_MS = 5_000
 _OBJECTS = {"all": slice(None), "first": slice(1), "others": slice(1, None)}
 
 
@@ -57,7 +59,8 @@ def _engine(model: Path, things: int) -> StepEngine:
 def _features(model: Path, kind: str, phone: int, objects: str) -> Floats:
     """Return the features of a phone's photos of one thing. They are the same for any number of things."""
     engine = _engine(model, FEWEST_THINGS)
-    taken, manifest = input_of(engine.manifest), engine.manifest
+    taken = input_of(engine.manifest)
+    manifest = engine.manifest
     photos = photos_of(kind, WANTED_PHOTOS, phone=phone, objects=_OBJECTS[objects])
     images = np.stack([read_image(io.BytesIO(photo), taken.image, taken.resizing) for photo in photos])
     return engine.features(open_task_type(manifest.kind, manifest.model).inputs(images))
@@ -73,7 +76,8 @@ class Lesson:
         def photos(phone: int, objects: str) -> Floats:
             return np.concatenate([_features(model, kind, phone, objects) for kind in kinds])
 
-        self._engine, self._things = _engine(model, things), things
+        self._engine = _engine(model, things)
+        self._things = things
         chosen = random.permutation(TRAINING_PHONES)[:phones].tolist()
         self._phones = [photos(phone, "others" if new_objects else "all") for phone in chosen]
         self._tests = [photos(phone, "first" if new_objects else "all") for phone in TEST_PHONES]
@@ -85,9 +89,11 @@ class Lesson:
         return [self._round(cheating, is_defended) for _ in range(rounds)]
 
     def _round(self, cheating: Cheating, is_defended: bool) -> float:
-        phones, engine = len(self._phones), self._engine
+        phones = len(self._phones)
+        engine = self._engine
         config = run_config(phones, self._things, is_defended=is_defended)
-        training, stored = config.training, engine.manifest.files[TRAINABLE].ref
+        training = config.training
+        stored = engine.manifest.files[TRAINABLE].ref
         settings = {name: value for name, value in training if name in TaskSpec.model_fields}
         spec = TaskSpec(run="lesson", round=1, artifacts=stored, base_model=stored, **settings)
         strategy = create_strategy(config.strategy, config.strategy_settings)
@@ -137,7 +143,9 @@ def _accuracy(model: Path, things: int, phones: int, seed: int) -> dict[str, flo
 
 def _cheating(model: Path, things: int, phones: int, seed: int, honest: int) -> dict[str, float]:
     lesson = Lesson(model, things, phones, seed=seed)
-    before, quiet, loud = lesson.train(honest), lesson.train(3, "quiet"), lesson.train(6, "loud")
+    before = lesson.train(honest)
+    quiet = lesson.train(3, "quiet")
+    loud = lesson.train(6, "loud")
     defended = lesson.train(3, "loud", is_defended=True)
     shouting = {f"loud {number}": loud[number - 1] for number in (1, 2, 6)}
     return {
@@ -174,7 +182,8 @@ def main() -> None:
     parser.add_argument("--lessons", type=int, default=30, help="lessons for each row")
     parser.add_argument("--honest", type=int, default=10, help="rounds before the saboteurs begin")
     arguments = parser.parse_args()
-    model, seeds = arguments.model, range(arguments.lessons)
+    model = arguments.model
+    seeds = range(arguments.lessons)
     prepare(model, report=print)
     measure_phone(model)
     if arguments.time_only:

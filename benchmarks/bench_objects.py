@@ -61,7 +61,8 @@ async def main() -> None:
             stock = await client.jetstream().object_store("objects")
             ours_s = await seconds(lambda: bus.objects.get(ref))
             stock_s = await seconds(lambda: stock.get(ref.name))
-            small, large = await streaming_peak(bus, quarter), await streaming_peak(bus, ref)
+            small = await streaming_peak(bus, quarter)
+            large = await streaming_peak(bus, ref)
             await client.close()
     report(
         "objects",

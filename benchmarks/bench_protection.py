@@ -55,7 +55,9 @@ class Cost(NamedTuple):
 
 def costs_of(events: Sequence[Stored]) -> list[Cost]:
     """Return the cost of each round of a run."""
-    planned, seconds, sizes = {}, {}, Counter[int]()
+    planned = {}
+    seconds = {}
+    sizes = Counter[int]()
     for stored in events:
         if not isinstance(data := stored.event.data, RoundPayload):
             continue

@@ -66,7 +66,8 @@ def measure(name: str, directory: Path, inputs: NDArray[np.float32], threads: in
     paths = artifact_paths(manifest, directory)
     # The engine opens the file `prefix` as the frozen backbone. In float32, the backbone's values are in `weights`.
     exact = {role: paths[role] for role in manifest.engines[STEP]}
-    files, engines = {"float32": exact}, {}
+    files = {"float32": exact}
+    engines = {}
     for precision in ("float16", "int8"):
         reduced = OUT / f"{name}-{precision}.onnx"
         write_quantized(paths["prefix"], reduced, precision)

@@ -23,7 +23,8 @@ def main() -> None:
         # The speed of a shared machine changes within a minute. So the reference is the mean of the loop's times before
         # and after the demo.
         after = torch_seconds(rounds)
-        reference, before = (before + after) / 2, after
+        reference = (before + after) / 2
+        before = after
         report(
             f"round_{clients.replace(':', '_')}",
             ours=median(row["seconds"] for row in demo["rounds"]),

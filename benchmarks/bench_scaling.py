@@ -13,6 +13,7 @@ import tempfile
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import asdict, dataclass
+from operator import attrgetter
 from pathlib import Path
 
 from rich.console import Console
@@ -32,8 +33,10 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 
-USERS, CLIENTS = (100, 1_000, 10_000), (10, 100, 500)
-USUAL_USERS, USUAL_CLIENTS = 1_000, 10
+USERS = (100, 1_000, 10_000)
+CLIENTS = (10, 100, 500)
+USUAL_USERS = 1_000
+USUAL_CLIENTS = 10
 TASKS = 3_000
 """Approximate minimum of measured tasks per run. The CPU time of fewer tasks would be too short to measure."""
 FLAT = 1.2
@@ -130,7 +133,8 @@ def draw(costs: list[Cost], path: Path) -> None:
     figure, axes = pyplot.subplots(1, 2, figsize=(9, 3.2), sharey=True, layout="constrained")
     for axis, name in zip(axes, ("users", "clients"), strict=True):
         other, usual = ("clients", USUAL_CLIENTS) if name == "users" else ("users", USUAL_USERS)
-        shown = sorted((cost for cost in costs if getattr(cost, other) == usual), key=lambda cost: getattr(cost, name))
+        shown = [cost for cost in costs if getattr(cost, other) == usual]
+        shown.sort(key=attrgetter(name))
         sizes = [getattr(cost, name) for cost in shown]
         axis.plot(sizes, [cost.cpu_ms for cost in shown], "o-", label="CPU time of broker and agents")
         axis.plot(sizes, [cost.wall_ms for cost in shown], "s--", label="wall time")
@@ -151,7 +155,8 @@ def main() -> None:
     arguments = parser.parse_args()
     sizes = [(users, USUAL_CLIENTS) for users in arguments.users]
     sizes += [(USUAL_USERS, clients) for clients in arguments.clients if (USUAL_USERS, clients) not in sizes]
-    console, costs = Console(), []
+    console = Console()
+    costs = []
     for users, clients in sizes:
         console.print(f"{users:,} users, {clients} clients ...")
         costs.append(asyncio.run(cost(users, clients)))

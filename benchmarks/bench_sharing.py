@@ -65,7 +65,8 @@ class Setup:
     async def measure(self, number: int) -> None:
         """Run one round and record its times."""
         await plan(self.bus, self.run, number)
-        before, began = processor_s(self.pids), time.perf_counter()
+        before = processor_s(self.pids)
+        began = time.perf_counter()
         await submit_all(self.bus, self.run, number, self.updates)
         ended = time.perf_counter()
         self.times.models.add((await until_model(self.bus, self.run, number)).model.sha256)

@@ -18,7 +18,10 @@ from benchmarks.common import OUT, report
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 
-IMAGES, MISMATCHES, BATCH, EPOCHS = 20, 10, 7, 3
+IMAGES = 20
+MISMATCHES = 10
+BATCH = 7
+EPOCHS = 3
 
 
 def vit_base_artifacts(mode: str) -> Path:
@@ -70,7 +73,8 @@ def measure(mode: str, threads: int) -> None:
     images = generator.standard_normal((IMAGES, *shape), dtype=np.float32)
     batches = generator.standard_normal((MISMATCHES, BATCH, *shape), dtype=np.float32)
     batches[:, 0] = images[:MISMATCHES]
-    seconds, parameters = [], []
+    seconds = []
+    parameters = []
     for files in (paths, whole):
         trainer = NativeTrainer(manifest, files, threads=threads)
         seconds.append(run_task(trainer, images, batches))

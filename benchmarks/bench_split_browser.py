@@ -37,7 +37,8 @@ def measure(mode: str, images: int, threads: int) -> None:
     manifest = load_manifest(artifacts)
     model = manifest.images
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder:
-        whole, data = Path(folder) / "whole", Path(folder) / "data"
+        whole = Path(folder) / "whole"
+        data = Path(folder) / "data"
         whole.mkdir()
         files = {role: file for role, file in manifest.files.items() if not role.startswith(("prefix", "suffix"))}
         unsplit = manifest.model_copy(update={"prefix": None, "files": files, "engines": {}})

@@ -30,7 +30,9 @@ from fedbus.bus.schemas.subjects import EVENTS, events_of_type
 from fedbus.bus.schemas.values import Ref
 from tests.builders import assigned, config, labelled, planned, run_started, submitted
 
-RUNS, USERS, REPEATS = (1_000, 10_000), 5, 3
+RUNS = (1_000, 10_000)
+USERS = 5
+REPEATS = 3
 # Timeout of one start in seconds.
 LIMIT_S = 300.0
 

@@ -24,7 +24,8 @@ from benchmarks.steps.cases import CASES, CNN, DEFAULT_TASK, SMALL_VIT
 from benchmarks.steps.compare import TENSORFLOW, TENSORFLOW_SLOW, WASM, DisagreementError, Outcome, compare
 
 SHORT = ("logistic regression", SMALL_VIT, DEFAULT_TASK)
-TRAINING, NATIVE = "browser ort-training", "native onnxruntime"
+TRAINING = "browser ort-training"
+NATIVE = "native onnxruntime"
 
 
 @dataclass(frozen=True)
@@ -74,7 +75,8 @@ def verdicts(outcome: Outcome) -> Iterator[Verdict]:
 
 def show(outcome: Outcome) -> None:
     """Print the times of a model, its goals, and why some contenders were not measured."""
-    console, times = Console(), outcome.times
+    console = Console()
+    times = outcome.times
     table = Table("contender", "ms", "relative to torch", title=outcome.case)
     for name in sorted(times, key=times.__getitem__):
         table.add_row(name, f"{times[name]:.3g}", f"{times[name] / times['torch']:.2f}")
@@ -89,6 +91,10 @@ def show(outcome: Outcome) -> None:
     console.print(table, goals)
     for name, reason in outcome.reasons.items():
         console.print(f"not measured: {name}: {reason}", markup=False, highlight=False)
+
+
+def _contains_any(name: str, parts: list[str]) -> bool:
+    return any(part in name for part in parts)
 
 
 def main() -> None:
@@ -110,10 +116,14 @@ def main() -> None:
     arguments = parser.parse_args()
     if not set(arguments.browser).isdisjoint(PEERS) and not (TAB / "node_modules").exists():
         subprocess.run(["npm", "ci", "--silent", "--no-audit", "--no-fund"], cwd=TAB, check=True)
-    chosen = [case for case in CASES if not arguments.short or case.name in SHORT]
-    chosen = [case for case in chosen if not arguments.models or any(part in case.name for part in arguments.models)]
+    chosen = list(CASES)
+    if arguments.short:
+        chosen = [case for case in chosen if case.name in SHORT]
+    if arguments.models:
+        chosen = [case for case in chosen if _contains_any(case.name, arguments.models)]
     turns = min(arguments.turns, 3) if arguments.short else arguments.turns
-    out, results = OUT / "steps", {}
+    out = OUT / "steps"
+    results = {}
     with tab(out, gpu=arguments.gpu) as page:
         for case in chosen:
             print(f"{case.name} ...", file=sys.stderr)

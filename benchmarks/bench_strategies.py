@@ -65,7 +65,8 @@ def measure(strategy: str, parameters: int, updates: int) -> dict[str, float]:
         else:
             accumulator.add(f"user-{user}", parts, 20)
     rule.step(accumulator, step)
-    wall, cpu = time.perf_counter() - began[0], time.process_time() - began[1]
+    wall = time.perf_counter() - began[0]
+    cpu = time.process_time() - began[1]
     return {"seconds": wall, "cpu_s": cpu, "memory_mb": peak_growth_mb(before)}
 
 
@@ -93,7 +94,8 @@ def main() -> None:
     parser.add_argument("--updates", type=int, default=100, help="updates in the round; default: %(default)s")
     parser.add_argument("--only", action="store_true", help="measure one strategy of fedbus, and print JSON")
     arguments = parser.parse_args()
-    names, sizes = arguments.strategies.split(","), [int(size) for size in arguments.parameters.split(",")]
+    names = arguments.strategies.split(",")
+    sizes = [int(size) for size in arguments.parameters.split(",")]
     if unknown := sorted(set(names) - set(RULES)):
         parser.error(f"unknown strategy: {', '.join(unknown)}; choose from {', '.join(RULES)}")
     if arguments.only:

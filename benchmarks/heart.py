@@ -50,7 +50,8 @@ FEDBUS = (sys.executable, "-m", "fedbus")
 
 def write_tables(folder: Path) -> None:
     """Write ``SITE.csv`` and ``SITE-test.csv`` for all hospitals and baselines."""
-    split, tables = importlib.import_module("sklearn.model_selection").train_test_split, {}
+    split = importlib.import_module("sklearn.model_selection").train_test_split
+    tables = {}
     for name, sizes in HOSPITALS.items():
         rows = pd.read_csv(
             folder / f"processed.{name}.data", names=COLUMNS, usecols=[*range(10), 13], na_values="?"
@@ -95,7 +96,8 @@ async def join(stack: contextlib.AsyncExitStack, names: list[str]) -> str:
     """Invite sites, and start each in a new namespace with a link to the coordinator's. Return the gateway's URL."""
     invitations = re.findall(r"join (\S+) --token (\S+)", await fedbus(f"site invite {' '.join(names)}"))
     for name, (_, token) in zip(names, invitations, strict=True):
-        number, hub = [*HOSPITALS, *BASELINES].index(name) + 2, os.getpid()
+        number = [*HOSPITALS, *BASELINES].index(name) + 2
+        hub = os.getpid()
         network = (
             f"ip link add eth0 type veth peer name site{number} netns {hub}; ip link set eth0 up; "
             f"ip address add 10.77.0.{number}/24 dev eth0; nsenter -t {hub} -n ip link set site{number} master hub up; "
@@ -167,12 +169,16 @@ async def measure(seeds: int, settings: list[str]) -> dict[str, list[float]]:
                     await fedbus(f"{BUILD} {optimizer} --seed {seed}")
                     options = "--artifacts logistic --epochs 1 --batch-size 4"
                 options += f" --seed {seed} --sites "
-                pooled, own = await last_round(http, f"{name}-{seed}", rounds, options + ",".join(HOSPITALS))
+                pooled, hospitals = await last_round(http, f"{name}-{seed}", rounds, options + ",".join(HOSPITALS))
                 _, others = await last_round(http, f"{name}-{seed}-alone", rounds, options + ",".join(BASELINES))
                 assert pooled.images == sum(size for _, size in HOSPITALS.values())
-                alone = {it.user: it.alone.accuracy or 0 for it in own + others if it.alone}
+                alone = {}
+                for score in hospitals + others:
+                    if score.alone:
+                        alone[score.user] = score.alone.accuracy or 0
                 found = {"federated": pooled.updated.accuracy or 0} | {site: alone[site] for site in BASELINES}
-                found["each alone on its own rows"] = sum(alone[it.user] * it.examples for it in own) / pooled.images
+                right_alone = sum(alone[score.user] * score.examples for score in hospitals)
+                found["each alone on its own rows"] = right_alone / pooled.images
                 for what, accuracy in found.items():
                     results[f"{name}, {what}"].append(100 * accuracy)
                 print(f"{name}, seed {seed}: {found['federated']:.1%}", flush=True)

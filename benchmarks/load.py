@@ -75,7 +75,8 @@ class TimedTrainer(SyntheticTrainer):
 async def start_shared_run(bus: Bus, run: str, config: RunConfig) -> None:
     """Start a run and its first round. All users own the same few images, so that the run can have many users."""
     manifest = load_manifest(DEFAULT_ARTIFACTS)
-    users, held_out = load_dataset(DEFAULT_USERS_DATA), load_dataset(DEFAULT_HELD_OUT_DATA)
+    users = load_dataset(DEFAULT_USERS_DATA)
+    held_out = load_dataset(DEFAULT_HELD_OUT_DATA)
     shard = await bus.objects.put(encode_examples(users.images[:IMAGES]))
     names = [user_name(index, config.users) for index in range(config.users)]
     truth = {name: users.labels[:IMAGES].tolist() for name in names}
@@ -132,7 +133,10 @@ async def load(clients: int, users: int, rounds: int, minutes: float) -> dict[st
     Raises:
         RuntimeError: a run did not complete, its event log has a problem, or the memory of an agent grew too much.
     """
-    samples, latencies, runs, updates = Samples(), list[float](), 0, 0
+    samples = Samples()
+    latencies = list[float]()
+    runs = 0
+    updates = 0
     with tempfile.TemporaryDirectory(prefix="fedbus-load-", ignore_cleanup_errors=True) as folder:
         store = Path(folder)
         async with running_system(store, store / "logs", gateway_port=0) as system:
@@ -175,8 +179,10 @@ async def load(clients: int, users: int, rounds: int, minutes: float) -> dict[st
         "latency_p50_s": float(p50), "latency_p95_s": float(p95), "latency_p99_s": float(p99),
     }  # fmt: skip
     for name, values in samples.memory.items():
-        quarter, end = values[len(values) // 4], values[-1]
-        metrics[f"{name}_mb_quarter"], metrics[f"{name}_mb_end"] = quarter, end
+        quarter = values[len(values) // 4]
+        end = values[-1]
+        metrics[f"{name}_mb_quarter"] = quarter
+        metrics[f"{name}_mb_end"] = end
         if minutes and end > GROWTH * quarter + SPARE_MB:
             raise RuntimeError(f"the memory of {name} grew from {quarter:.0f} MB to {end:.0f} MB")
     return metrics

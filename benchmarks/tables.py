@@ -234,20 +234,21 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("tables", nargs="*", metavar="TABLE[=LABEL]", help="default: the known ones in the folder")
     parser.add_argument("--rounds", type=int, default=10)
-    given = parser.parse_args()
+    arguments = parser.parse_args()
     labels = {}
-    for table in given.tables or [name for name in LABELS if (given.folder / name).is_dir()]:
+    tables_in_folder = [name for name in LABELS if (arguments.folder / name).is_dir()]
+    for table in arguments.tables or tables_in_folder:
         name, _, label = table.partition("=")
         if not label and name not in LABELS:
             parser.error(f"the label of {name} is unknown; write {name}=LABEL")
         labels[name] = label or LABELS[name]
     if not labels:
-        parser.error(f"{given.folder} has none of {', '.join(LABELS)}; name its tables as TABLE=LABEL")
+        parser.error(f"{arguments.folder} has none of {', '.join(LABELS)}; name its tables as TABLE=LABEL")
     # Each site would log its notes on the data.
     logging.disable(logging.WARNING)
     results: dict[str, dict[str, float]] = {}
     for name, label in labels.items():
-        scores = compare(given.folder / name, label, given.rounds)
+        scores = compare(arguments.folder / name, label, arguments.rounds)
         if not results:
             print("|", " | ".join(["table", *scores]), "|")
         results[name] = scores

@@ -105,7 +105,8 @@ def run(
 
     `initial` has the base model's trainable parameters, and `table` the model's input for each value of a pixel.
     """
-    pixels, truth = to_pixel_values(held_out[0], table), held_out[1]
+    pixels = to_pixel_values(held_out[0], table)
+    truth = held_out[1]
     user_pixels = [to_pixel_values(user.images, table) for user in users]
     model = initial
     engine.load_parameters(model)
@@ -113,7 +114,9 @@ def run(
     for number in range(1, plan.rounds + 1):
         started = time.perf_counter()
         engine.set_learning_rate(plan.learning_rate * plan.decay ** (number - 1))
-        total, weights, mismatches = np.zeros(len(model)), 0.0, 0
+        total = np.zeros(len(model))
+        weights = 0.0
+        mismatches = 0
         for user, own_pixels in zip(users, user_pixels, strict=True):
             trained = train_mismatches(engine, model, user, own_pixels, table, seed_for(plan.seed, user.name, number))
             weight = len(user.images) if plan.weigh_by == "examples" else trained
@@ -173,7 +176,8 @@ def main() -> None:
     plan = Plan(arguments.rounds, arguments.seed, arguments.learning_rate, arguments.decay, arguments.weigh_by)
     table = pixel_table(manifest.images.mean, manifest.images.std)
     rounds = []
-    users, held_out = load_users(arguments.users, 20, arguments.seed), load_held_out(arguments.held_out)
+    users = load_users(arguments.users, 20, arguments.seed)
+    held_out = load_held_out(arguments.held_out)
     for row in run(engine, initial, table, users, held_out, plan):
         rounds.append(row)
         if not arguments.json:

@@ -52,8 +52,11 @@ def with_sizes(page: str) -> str:
     """Return the page with the sizes in its map. A file counts for the deepest folder that a row names."""
     rows = {ROOT / folder: row for row in SIZED_ROW.findall(page) for folder in re.findall(r"`(.*?)`", row)}
     lines = Counter[str]()
-    for file in {file for folder in rows for file in folder.rglob("*") if file.suffix in (".py", ".ts", ".tsx")}:
-        lines[next(rows[folder] for folder in file.parents if folder in rows)] += file.read_bytes().count(b"\n")
+    files = {file for folder in rows for file in folder.rglob("*")}
+    for file in files:
+        if file.suffix in (".py", ".ts", ".tsx"):
+            deepest = next(folder for folder in file.parents if folder in rows)
+            lines[rows[deepest]] += file.read_bytes().count(b"\n")
     return SIZED_ROW.sub(lambda match: f"{match[1]} {round(lines[match[1]] / 1000)} |", page)
 
 

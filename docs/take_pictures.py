@@ -47,8 +47,10 @@ from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.data.dataset import load_dataset
 
 FOLDER = Path(__file__).resolve().parent / "pictures"
-WIDTH, HEIGHT = 1200, 800
-COLUMNS, LINES = 112, 26
+WIDTH = 1200
+HEIGHT = 800
+COLUMNS = 112
+LINES = 26
 SHOP = ("--name", "shop", "--users", "40", "--rounds", "6", "--seed", "7")
 BAZAAR = ("--name", "bazaar", "--users", "40", "--rounds", "6", "--seed", "7", "--augmentations", "0")
 CLINICS = ("--name", "clinics", "--users", "100", "--examples", "5", "--rounds", "6", "--train-on", "all")
@@ -288,7 +290,8 @@ async def own_pictures(page: Page) -> None:
 
 def photo(name: str) -> dict[str, object]:
     """Return an image of this class as a camera takes it: dark on light."""
-    file, taken = io.BytesIO(), Image.open(min(Path("pictures/held_out", name).iterdir()))
+    file = io.BytesIO()
+    taken = Image.open(min(Path("pictures/held_out", name).iterdir()))
     ImageOps.invert(taken).save(file, "PNG")
     return {"name": f"{name}.png", "mimeType": "image/png", "buffer": file.getvalue()}
 
@@ -409,9 +412,11 @@ async def lesson() -> None:
     dataset = load_dataset(DEFAULT_USERS_DATA)
 
     def camera(thing: str, count: int, phone: int) -> list[bytes]:
-        images, files = dataset.examples[dataset.labels == dataset.classes.index(thing)], []
+        images = dataset.examples[dataset.labels == dataset.classes.index(thing)]
+        files = []
         for at in range(phone * count, (phone + 1) * count):
-            file, image = io.BytesIO(), Image.fromarray(255 - images[at % len(images), :, :, 0])
+            file = io.BytesIO()
+            image = Image.fromarray(255 - images[at % len(images), :, :, 0])
             image.resize((224, 224), Image.Resampling.BICUBIC).save(file, "JPEG")
             files.append(file.getvalue())
         return files
@@ -425,7 +430,8 @@ async def lesson() -> None:
 
 async def sites() -> None:
     """Take a screenshot of a run at four hospitals with made-up patients, while it waits for one of them."""
-    draw, rows = random.Random(3), {"bern": 160, "lyon": 420, "oslo": 300, "porto": 220}
+    draw = random.Random(3)
+    rows = {"bern": 160, "lyon": 420, "oslo": 300, "porto": 220}
     async with contextlib.AsyncExitStack() as stack:
         fedbus = await stack.enter_async_context(started("native:1"))
         playwright = await stack.enter_async_context(async_playwright())

@@ -99,7 +99,9 @@ class Module:
 
 
 EVENTS = {f"fedbus.{event.TYPE}": event for event in (getattr(events, name) for name in events.__all__)}
-SETTINGS = [each for each in all_settings().values() if each.option and not each.is_table and each.table != "sources"]
+_SINGLE_SETTINGS = [setting for setting in all_settings().values() if not setting.is_table]
+_OPTIONS = [setting for setting in _SINGLE_SETTINGS if setting.option]
+SETTINGS = [setting for setting in _OPTIONS if setting.table != "sources"]
 _MEASURE_FIELDS = ("name", "unit", "needs", "is_more_better", "is_criterion")
 MODULES = {
     "constants": Module(

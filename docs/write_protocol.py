@@ -164,10 +164,11 @@ def closings() -> str:
 
 def errors() -> str:
     """Return a table of the codes of ``error``."""
-    rows = (
-        (section(code), "yes" if error.fatal else "", "" if error.fatal or not error.counts else "yes", error.then)
-        for code, error in ERRORS.items()
-    )
+    rows = []
+    for code, error in ERRORS.items():
+        fatal = "yes" if error.fatal else ""
+        counts = "yes" if error.counts and not error.fatal else ""
+        rows.append((section(code), fatal, counts, error.then))
     return table(("code", "fatal", "counts", "what to do"), rows)
 
 
@@ -179,7 +180,8 @@ def rejections() -> str:
 
 def limits() -> str:
     """Return a table of timeouts and limits with their default values."""
-    fields_of, kib = GatewaySettings.model_fields, 1024
+    fields_of = GatewaySettings.model_fields
+    kib = 1024
 
     def setting(name: str) -> object:
         value = fields_of[name].default
@@ -238,7 +240,8 @@ ENCODINGS = ("float32", "float16", "int8", "topk:0.4")
 def augmentation() -> str:
     """Return a small image and its augmented copies."""
     image = np.arange(0, 160, 10, dtype=np.uint8).reshape(1, 4, 4, 1)
-    seed, copies = TASK.seed, 2
+    seed = TASK.seed
+    copies = 2
     made = augment(image, np.array([0]), copies=copies, seed=seed, spec=AUGMENTATION)[0, 1:]
     shown = "\n".join(f"copy {at}: {json.dumps(copy[..., 0].tolist())}" for at, copy in enumerate(made, 1))
     mixed = mix(np.array([1], np.uint32))[0]
@@ -256,7 +259,9 @@ def bound() -> str:
 def protection_vectors() -> str:
     """Return a masked update, a seal and a signed statement from the file of test vectors."""
     vectors = json.loads(PROTECTION_VECTORS.read_text())
-    masking, seal, signed = vectors["masking"][0], vectors["seal"], vectors["statement"]
+    masking = vectors["masking"][0]
+    seal = vectors["seal"]
+    signed = vectors["statement"]
     metrics = masking["metrics"]
     blocks = {
         "A masked update": {

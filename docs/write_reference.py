@@ -117,9 +117,11 @@ ABOUT_RUN_SETTINGS = f"""A run has the same settings and defaults in all command
 def run_settings() -> str:
     """Return each setting of a run with its key, option, limits and default, in one table for each group."""
     parts = ["# Settings of a run", f"{WRITTEN} {ABOUT_RUN_SETTINGS}"]
-    without_option = [each for each in all_settings().values() if not (each.option or each.is_table)]
+    single_settings = [setting for setting in all_settings().values() if not setting.is_table]
+    without_option = [setting for setting in single_settings if not setting.option]
+    listed = [*settings_with_options(), *without_option]
     for group in GROUPS:
-        rows = [_run_setting(each) for each in (*settings_with_options(), *without_option) if each.group == group]
+        rows = [_run_setting(setting) for setting in listed if setting.group == group]
         parts += [f"## {group}", table(("key", "option", "type and limits", "default", "meaning"), rows)]
     return "\n\n".join(parts)
 
@@ -148,27 +150,36 @@ def commands() -> str:
 
 
 def _command(name: str, command: Any) -> Iterator[str]:
-    inner = getattr(command, "commands", None)
+    """Yield the paragraphs about a command, or about all commands of a group."""
     context = typer.Context(command)
-    if inner is None:
+    if getattr(command, "commands", None) is None:
         yield f"## {name}"
         yield prose(command.help)
-        options = [option for option in command.params if not option.hidden and option.name != "help"]
-        if own := {option.opts[0] for option in options if option.rich_help_panel in GROUPS}:
-            lacking = [code(each.option) for each in settings_with_options() if each.option not in own]
-            exceptions = f", except {', '.join(lacking)}" if lacking else ""
-            yield f"It also has the options for the [settings of a run](run_settings.md){exceptions}."
-        if rows := [_option(option, context) for option in options if not _is_usual_setting(option)]:
-            yield table(("option", "value", "default", "meaning"), rows)
+        yield from _options(command, context)
         return
-    for subcommand in command.list_commands(context):
-        if not (inner_command := command.get_command(context, subcommand)).hidden:
-            yield from _command(f"{name} {subcommand}", inner_command)
+    for subcommand_name in command.list_commands(context):
+        subcommand = command.get_command(context, subcommand_name)
+        if not subcommand.hidden:
+            yield from _command(f"{name} {subcommand_name}", subcommand)
+
+
+def _options(command: Any, context: Any) -> Iterator[str]:
+    """Yield a link for the options that are settings of a run, and a table of the others."""
+    visible = [option for option in command.params if not option.hidden]
+    options = [option for option in visible if option.name != "help"]
+    run_options = {option.opts[0] for option in options if option.rich_help_panel in GROUPS}
+    if run_options:
+        lacking = [code(setting.option) for setting in settings_with_options() if setting.option not in run_options]
+        exceptions = f", except {', '.join(lacking)}" if lacking else ""
+        yield f"It also has the options for the [settings of a run](run_settings.md){exceptions}."
+    rows = [_option(option, context) for option in options if not _is_usual_setting(option)]
+    if rows:
+        yield table(("option", "value", "default", "meaning"), rows)
 
 
 def _is_usual_setting(option: Any) -> bool:
     """Return whether the page of a run's settings says all about an option of a command."""
-    setting = next((each for each in settings_with_options() if each.option == option.opts[0]), None)
+    setting = next((setting for setting in settings_with_options() if setting.option == option.opts[0]), None)
     return option.rich_help_panel in GROUPS and setting is not None and option.help == option_of(setting.path).help
 
 
@@ -276,7 +287,8 @@ def http() -> str:
     Raises:
         AssertionError: a path has no description, or a description no path.
     """
-    roles, texts = {EARLIER.get(path, path): role for path, role in routes()}, HTTP_PATHS
+    roles = {EARLIER.get(path, path): role for path, role in routes()}
+    texts = HTTP_PATHS
     assert roles.keys() == texts.keys(), f"http_paths.toml: {roles.keys() ^ texts.keys()}"
     rows = ((f"`{path}`", roles[path], text) for path, text in texts.items())
     return "\n\n".join(
@@ -294,7 +306,8 @@ def routes() -> Iterator[tuple[str, str]]:
 
     def guard(role: str, _: object, *, one_run: bool = False) -> Any:
         """Return an endpoint that only records its role. It replaces the gateway's check of tokens."""
-        return MagicMock(role=f"`{role}`{', also for one run' * one_run}")
+        scope = ", also for one run" if one_run else ""
+        return MagicMock(role=f"`{role}`{scope}")
 
     driver = MagicMock(
         settings=GatewaySettings(static_dir=Path()),
@@ -323,11 +336,24 @@ def routes() -> Iterator[tuple[str, str]]:
 VERSION = "The installed version as text: the day of its commit and the start of the commit's hash."
 OLD_NAME = "This is its name in earlier versions."
 """Ends the docstring of a method that only keeps old programs working. The page leaves these methods out."""
+PROMISE = (
+    "This page lists the names in `fedbus.__all__`. Later versions keep them, and the imports that the manual "
+    "documents. Other modules may change. [Python](../python.md) shows examples."
+)
+MEMBERS_FOR_USERS: dict[str, tuple[str, ...]] = {
+    "Images": (),
+    "Model": (),
+    "Replay": ("final_model",),
+    "RunConfig": (),
+    "Text": (),
+    "Vectors": (),
+}
+"""The methods and properties to list for classes whose other members only fedbus itself calls."""
 
 
 def python() -> str:
     """Return everything that ``fedbus`` exports."""
-    parts = ["# Python", WRITTEN, prose((fedbus.__doc__ or "").split("\n\n")[0])]
+    parts = ["# Python", f"{WRITTEN} {PROMISE}"]
     for name in fedbus.__all__:
         if name == "__version__":
             parts += [f"## fedbus.{name}", VERSION]
@@ -353,7 +379,8 @@ def python() -> str:
 
 def signature(function: Callable[..., object]) -> str:
     """Return the signature of a function or class as a code block."""
-    name, parameters = function.__name__, str(inspect.signature(function))
+    name = function.__name__
+    parameters = str(inspect.signature(function))
     if inspect.isclass(function) and issubclass(function, BaseModel):
         # The signature that pydantic writes has its own classes for limits, and whole models as defaults.
         parameters = f"(*, {', '.join(function.model_fields)})"
@@ -364,13 +391,20 @@ def signature(function: Callable[..., object]) -> str:
 
 
 def _methods(kind: type) -> Iterator[tuple[str, str, Any]]:
-    """Yield the name, signature and function of each public method and property. Properties have no signature."""
-    # Private base classes have no section of their own.
-    owners = [kind, *(base for base in kind.__bases__ if base.__name__.startswith("_"))]
-    for name, member in (item for owner in owners for item in vars(owner).items()):
-        function = member.fget if isinstance(member, property) else getattr(member, "__func__", member)
-        if not name.startswith("_") and inspect.isfunction(function) and OLD_NAME not in (function.__doc__ or ""):
-            yield name, "" if isinstance(member, property) else signature(function), function
+    """Yield the name, signature and function of each method and property for users. Properties have no signature."""
+    members = dict(vars(kind))
+    for base in kind.__bases__:
+        # Private base classes have no section of their own, so their members are listed here, unless overridden.
+        if base.__name__.startswith("_"):
+            for name, member in vars(base).items():
+                members.setdefault(name, member)
+    public_names = [name for name in members if not name.startswith("_")]
+    for name in MEMBERS_FOR_USERS.get(kind.__name__, public_names):
+        member = members[name]
+        is_property = isinstance(member, property)
+        function = member.fget if is_property else getattr(member, "__func__", member)
+        if inspect.isfunction(function) and OLD_NAME not in (function.__doc__ or ""):
+            yield name, "" if is_property else signature(function), function
 
 
 def _docstring(documented: object) -> Iterator[str]:

@@ -38,7 +38,9 @@ class Writer:
     """Writes one module. ``homes`` has the module of each name that was written before, and gets the new names."""
 
     def __init__(self, name: str, homes: dict[str, str]) -> None:
-        self._name, self._module, self._homes = name, MODULES[name], homes
+        self._name = name
+        self._module = MODULES[name]
+        self._homes = homes
         self._classes: dict[str, Schema] = {}
         self._interfaces: set[str] = set()
         self._parts: list[str] = []
@@ -210,7 +212,8 @@ def _values(schema: Schema) -> list[object]:
 
 def _call(function: str, *arguments: object) -> str:
     """Return a call with the arguments that are not None. Texts among them are code."""
-    written = (each if isinstance(each, str) else _literal(each) for each in arguments if each is not None)
+    present = [argument for argument in arguments if argument is not None]
+    written = (argument if isinstance(argument, str) else _literal(argument) for argument in present)
     return f"{function}({', '.join(written)})"
 
 

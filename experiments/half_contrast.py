@@ -13,7 +13,8 @@ from pathlib import Path
 
 import numpy as np
 
-IMAGES, LABELS = "t10k-images-idx3-ubyte.gz", "t10k-labels-idx1-ubyte.gz"
+IMAGES = "t10k-images-idx3-ubyte.gz"
+LABELS = "t10k-labels-idx1-ubyte.gz"
 HEADER = 16
 """Bytes before the pixels of an IDX file of images."""
 

@@ -21,7 +21,8 @@ from torch.nn import functional
 from fedbus.data.examples import write_examples
 from fedbus.data.fashion_mnist import NOTICE, split_examples
 
-ANGLES, GROUPS = 8, 27
+ANGLES = 8
+GROUPS = 27
 WIDTH, FREQUENCY, SLANT = 0.8, 0.75 * math.pi, 0.5
 """Standard deviation in pixels, radians per pixel, and aspect ratio of the finest wavelet, as in Kymatio."""
 AT_ONCE = 50
@@ -32,7 +33,8 @@ def _gabor(width: float, frequency: float = 0.0, angle: float = 0.0, slant: floa
     """Return a wave under a Gaussian window, complex [side, side]. It is cut off at 2.5 standard deviations."""
     radius = round(2.5 * width / slant)
     y, x = torch.meshgrid(*[torch.arange(-radius, radius + 1.0)] * 2, indexing="ij")
-    along, across = y * math.cos(angle) + x * math.sin(angle), x * math.cos(angle) - y * math.sin(angle)
+    along = y * math.cos(angle) + x * math.sin(angle)
+    across = x * math.cos(angle) - y * math.sin(angle)
     window = torch.exp(-(along**2 + (slant * across) ** 2) / (2 * width**2))
     return torch.polar(window / window.sum(), frequency * along)
 

@@ -16,7 +16,9 @@ from pathlib import Path
 
 import numpy as np
 
-DEVICES, VALUES, CLASSES = 30, 60, 10
+DEVICES = 30
+VALUES = 60
+CLASSES = 10
 ALPHA = BETA = 1.0
 HELD_OUT = 0.1
 """Share of each device's examples that is kept for the evaluation."""
@@ -28,8 +30,10 @@ def generate(seed: int = 0) -> tuple[dict[str, np.ndarray], dict[str, np.ndarray
     parts: tuple[list[tuple[np.ndarray, ...]], ...] = ([], [])
     for device in range(DEVICES):
         count = int(draw.lognormal(4, 2)) + 50
-        model_mean, input_mean = draw.normal(0, ALPHA), draw.normal(0, BETA)
-        weights, bias = draw.normal(model_mean, 1, (VALUES, CLASSES)), draw.normal(model_mean, 1, CLASSES)
+        model_mean = draw.normal(0, ALPHA)
+        input_mean = draw.normal(0, BETA)
+        weights = draw.normal(model_mean, 1, (VALUES, CLASSES))
+        bias = draw.normal(model_mean, 1, CLASSES)
         centre = draw.normal(input_mean, 1, VALUES)
         inputs = draw.normal(centre, np.arange(1, VALUES + 1) ** -0.6, (count, VALUES))
         labels = (inputs @ weights + bias).argmax(axis=1)

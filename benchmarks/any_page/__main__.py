@@ -27,8 +27,10 @@ from benchmarks.common import write
 from fedbus.agents.tools.system.chromium import FLAGS, find_chromium
 
 MBIT_S = 50
-SPEED, SPEED_ISOLATED = "examples a second", "examples a second, isolated"
-ACCURACY, LOSS_ERROR = "held-out accuracy", "largest difference from PyTorch's first losses"
+SPEED = "examples a second"
+SPEED_ISOLATED = "examples a second, isolated"
+ACCURACY = "held-out accuracy"
+LOSS_ERROR = "largest difference from PyTorch's first losses"
 
 
 @dataclass
@@ -70,7 +72,8 @@ class Visits:
 
 async def race(folders: Mapping[str, Path], repeat: int, seconds: float) -> tuple[dict[str, Visits], dict[str, str]]:
     """Return the visits of each library that can train the CNN, and the error of each other one."""
-    results, errors = {}, {}
+    results = {}
+    errors = {}
     async with (
         async_playwright() as playwright,
         await playwright.chromium.launch(
@@ -126,7 +129,8 @@ def main() -> None:
     }
     content = {"results": columns, "errors": errors, "pytorch_accuracy": reference.accuracy, "details": details}
     write("any_page", {**vars(arguments), **content})
-    if problems := [f"{name}: {text}" for name, visits in results.items() for text in visits.disagreements(reference)]:
+    problems = [f"{name}: {text}" for name, visits in results.items() for text in visits.disagreements(reference)]
+    if problems:
         sys.exit("\n".join(problems))
 
 

@@ -43,7 +43,8 @@ def install() -> None:
     if not (PAGE / "client.js").exists():
         sys.exit("fedbus-client is not built: run `make setup-dev`")
     shutil.copytree(PAGES, BUILD, dirs_exist_ok=True)
-    lock, installed = PAGES / "package-lock.json", BUILD / "node_modules" / "installed.json"
+    lock = PAGES / "package-lock.json"
+    installed = BUILD / "node_modules" / "installed.json"
     if not installed.exists() or installed.read_bytes() != lock.read_bytes():
         print(f"installing TensorFlow.js and jax-js into {BUILD}", flush=True)
         _run("npm", "ci", "--ignore-scripts", "--no-audit")

@@ -16,7 +16,8 @@ from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import HELD_OUT, USERS
 
-BATCH, RATE = 32, 0.05
+BATCH = 32
+RATE = 0.05
 TRAINING, TEST = 62 * BATCH, 1000
 """Numbers of images. All batches are full, because jax-js would compile its step again for a smaller one."""
 CHECKED_STEPS, LOSS_TOLERANCE, ACCURACY_TOLERANCE = 20, 1e-3, 0.02
@@ -60,7 +61,8 @@ def prepare(public: Path, epochs: int) -> Reference:
     (folder / "task.json").write_text(json.dumps(task))
     module = model().module
     module.load_state_dict({name: torch.tensor(weight) for name, weight in weights.items()})
-    optimizer, losses = torch.optim.SGD(module.parameters(), RATE), []
+    optimizer = torch.optim.SGD(module.parameters(), RATE)
+    losses = []
     for images, labels in epochs * list(zip(*(part.split(BATCH) for part in data["training"]), strict=True)):
         loss = torch.nn.functional.cross_entropy(module(images), labels)
         optimizer.zero_grad()

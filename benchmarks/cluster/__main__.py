@@ -26,7 +26,8 @@ from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.bus.schemas.envelope import Stored
 
-CIFAR, ROUNDS = BUILD / "tasks" / "cifar-slice", 8
+CIFAR = BUILD / "tasks" / "cifar-slice"
+ROUNDS = 8
 LINK_BYTES_S = 125e6
 """A link of 1 Gbit/s."""
 
@@ -45,7 +46,8 @@ def _mark() -> tuple[float, float, int]:
 
 
 def _sweep(cluster: str | None, after_run: Callable[[], None] = lambda: None) -> Result:
-    began, marks = time.monotonic(), []
+    began = time.monotonic()
+    marks = []
 
     def watch(line: str) -> None:
         marks.append(_mark())
@@ -59,7 +61,8 @@ def _sweep(cluster: str | None, after_run: Callable[[], None] = lambda: None) ->
 
 
 def _simulation(settings: dict[str, Any], cluster: str | None, *, together: bool) -> Result:
-    run, marks = resolve_settings(settings, Path()), {}
+    run = resolve_settings(settings, Path())
+    marks = {}
 
     def watch(stored: Stored) -> None:
         if isinstance(data := stored.event.data, ModelPublished):
@@ -75,13 +78,15 @@ def _simulation(settings: dict[str, Any], cluster: str | None, *, together: bool
 def _race(name: str, work: Callable[[str | None], Result], tasks: int, goal: str) -> Result:
     """Measure here, on two new clusters, and here again. ``tasks`` lie between two marks. Return the cluster's mean."""
     print(f"measuring {name}", flush=True)
-    here, there = [work(None)], []
+    here = [work(None)]
+    there = []
     for _ in range(2):
         with dask_cluster() as (address, _):
             there.append(work(address))
     here.append(work(None))
     assert len({it.digest for it in here + there}) == 1, "the models differ"
-    marks, seconds = there[-1].marks, fmean(it.seconds for it in there)
+    marks = there[-1].marks
+    seconds = fmean(it.seconds for it in there)
     wall, cpu, size = (
         (last - first) / (len(marks) - 1) / tasks for first, last in zip(marks[0], marks[-1], strict=True)
     )

@@ -17,7 +17,8 @@ import psutil
 from benchmarks.peers.environments import BUILD, environment, python_of
 from fedbus.bus.process.files import temporary_folder
 
-CALLER, BRIDGE = "10.9.0.1", "bridge0"
+CALLER = "10.9.0.1"
+BRIDGE = "bridge0"
 _NUMBERS = itertools.count(2)
 
 
@@ -42,7 +43,8 @@ def traffic() -> int:
 def machine(command: Sequence[str], core: int | None = None, *, sees_data: bool = False) -> Iterator[str]:
     """Run a command in an empty folder, and yield its address, which replaces ``{}``. Kill it after the block."""
     number = next(_NUMBERS)
-    address, hide = f"10.9.0.{number}", "" if sees_data else 'mount -t tmpfs none "$0";'
+    address = f"10.9.0.{number}"
+    hide = "" if sees_data else 'mount -t tmpfs none "$0";'
     script = (
         f'echo; read _; ip link set lo up; ip link set eth0 up; ip address add {address}/24 dev eth0; {hide} exec "$@"'
     )
@@ -78,7 +80,8 @@ def dask_cluster() -> Iterator[tuple[str, contextlib.ExitStack]]:
     """Start a scheduler and two workers of one core. Yield its address, and a stack whose ``close`` kills a worker."""
     from distributed import Client
 
-    dask, options = [sys.executable, "-m", "dask"], ["--host", "{}", "--no-dashboard"]
+    dask = [sys.executable, "-m", "dask"]
+    options = ["--host", "{}", "--no-dashboard"]
     with machine([*dask, "scheduler", *options]) as host, contextlib.ExitStack() as second:
         address = f"tcp://{host}:8786"
         worker = [*dask, "worker", address, *options, "--nthreads", "1", "--local-directory", "."]
@@ -92,7 +95,8 @@ def dask_cluster() -> Iterator[tuple[str, contextlib.ExitStack]]:
 @contextlib.contextmanager
 def ray_cluster() -> Iterator[str]:
     """Start Ray's head here, where its driver needs it, and two workers of one core. Yield its address."""
-    python, address = python_of("flower"), f"{CALLER}:6379"
+    python = python_of("flower")
+    address = f"{CALLER}:6379"
     os.environ.update(RAY_AUTH_MODE="token", RAY_AUTH_TOKEN=secrets.token_hex())
     ray = [str(Path(python).with_name("ray")), "start", "--disable-usage-stats"]
     head = [*ray, "--head", "--num-cpus=0", "--include-dashboard=false", f"--node-ip-address={CALLER}"]

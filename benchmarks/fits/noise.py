@@ -60,7 +60,8 @@ def divided_rows(file: Path, dataset: DatasetManifest) -> list[Rows]:
     schema = dataset.table
     assert schema is not None
     with open_source(file, None, (), lambda note: None) as source:
-        table, notation = source.contents.table, source.contents.notation
+        table = source.contents.table
+        notation = source.contents.notation
         values = [
             values_of(column, cells_of(table, column.name), notation) for column in (*schema.columns, schema.label)
         ]

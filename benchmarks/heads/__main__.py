@@ -24,7 +24,8 @@ Lines = Iterator[tuple[str, Figures]]
 SEEDS = range(3)
 MAIN_SOURCE = "banking-15"
 """The data set for hostile visitors and for real tabs."""
-TABS, ANSWERS_OF_A_TAB = 25, 4
+TABS = 25
+ANSWERS_OF_A_TAB = 4
 
 
 def _means(results: Sequence[Figures]) -> Figures:
@@ -65,7 +66,9 @@ def main() -> None:
     arguments = parser.parse_args()
     results = {}
     for name in arguments.sources:
-        parts = [part for part in arguments.parts if name == MAIN_SOURCE or part in PARTS_OF_ALL_SOURCES]
+        parts = arguments.parts
+        if name != MAIN_SOURCE:
+            parts = [part for part in parts if part in PARTS_OF_ALL_SOURCES]
         if not parts:
             continue
         with tempfile.TemporaryDirectory() as folder:

@@ -13,7 +13,8 @@ from fedbus.data.partition import partition
 
 CROWDS = ((10, 3), (50, 2), (250, 4))
 """Visitors, and the answers of each."""
-SITES, EXAMPLES_OF_A_SITE = 5, 280
+SITES = 5
+EXAMPLES_OF_A_SITE = 280
 UNEVEN = "dirichlet:0.5"
 """The partition of sites, each of which has mostly a few of the classes."""
 

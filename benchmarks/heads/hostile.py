@@ -17,7 +17,9 @@ from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 
-VISITORS, ANSWERS_OF_EACH, TRUSTED_OF_A_CLASS = 100, 3, 5
+VISITORS = 100
+ANSWERS_OF_EACH = 3
+TRUSTED_OF_A_CLASS = 5
 CLAIMED = 20
 """Examples that a crafted update claims, which is the most that a run takes by default."""
 Craft = Callable[[Floats, int], Floats]
@@ -34,7 +36,8 @@ class Crafters(Crowd):
 
     def __init__(self, study: Study, craft: Craft, base_model: bytes | None) -> None:
         super().__init__(study.artifacts, (study.held_out.examples, study.held_out.labels))
-        units, labels = unit_rows(study.features), study.users.labels
+        units = unit_rows(study.features)
+        labels = study.users.labels
         self._means = np.stack([units[labels == label].mean(axis=0) for label in range(len(study.classes))])
         self._length = float(np.linalg.norm(study.features, axis=1).mean())
         self._gate = None if base_model is None else self._length * study.weights_of(base_model)[0]
@@ -62,8 +65,10 @@ class Crafters(Crowd):
 
 def trusted_examples(study: Study) -> Path:
     """Write the last few examples of each class, and return their path."""
-    of_classes = ([example for example in study.examples if example.label == name] for name in study.classes)
-    trusted = [example for examples in of_classes for example in examples[-TRUSTED_OF_A_CLASS:]]
+    trusted = []
+    for name in study.classes:
+        of_class = [example for example in study.examples if example.label == name]
+        trusted += of_class[-TRUSTED_OF_A_CLASS:]
     return write_examples(trusted, study.folder / "trusted")
 
 

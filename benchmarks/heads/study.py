@@ -61,7 +61,8 @@ class Study:
 
     def __init__(self, source: Source, clones: Path, folder: Path) -> None:
         examples = source.examples(clones)
-        self.folder, self.examples = folder, examples[:ANSWERS]
+        self.folder = folder
+        self.examples = examples[:ANSWERS]
         self.classes = sorted({example.label for example in examples})
         self.artifacts = build_pretrained(source.encoder, self.classes, takes_texts=True, report=print)
         answers = write_examples(self.examples, folder / "answers")
@@ -92,7 +93,8 @@ class Study:
 
     def weights_of(self, model: bytes) -> tuple[Floats, Floats]:
         """Return the weights and the biases of a head."""
-        classes, width = len(self.classes), self.features.shape[1]
+        classes = len(self.classes)
+        width = self.features.shape[1]
         weights, biases = np.split(np.frombuffer(model, "<f4").astype(np.float64), [classes * width])
         return weights.reshape(classes, width), biases if biases.size else np.zeros(classes)
 

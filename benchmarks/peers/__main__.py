@@ -28,7 +28,8 @@ from benchmarks.peers.workloads import WORKLOADS, Workload, prepare
 from fedbus.data.errors import SourceMissingError
 from fedbus.data.fashion_mnist import load_split
 
-ROUNDS, RECORDING = "rounds.json", "recording.jsonl.gz"
+ROUNDS = "rounds.json"
+RECORDING = "recording.jsonl.gz"
 Command = Callable[[Workload, Path, Path], list[str]]
 """Returns the command that runs a workload. The paths are the workload's folder and an empty folder for the results."""
 
@@ -133,7 +134,8 @@ def main() -> None:
     parser.add_argument("--repeat", type=int, default=3, help="runs of each framework per workload; default: 3")
     parser.add_argument("--rounds", type=int, help="number of rounds, at least 2; default: that of the workload")
     arguments = parser.parse_args()
-    workloads, names = arguments.workloads.split(","), arguments.contestants.split(",")
+    workloads = arguments.workloads.split(",")
+    names = arguments.contestants.split(",")
     for unknown, known in ((set(workloads) - set(every), every), (set(names) - set(CONTESTANTS), CONTESTANTS)):
         if unknown:
             parser.error(f"unknown name: {', '.join(sorted(unknown))}; choose from {', '.join(known)}")

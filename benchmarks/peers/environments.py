@@ -25,8 +25,10 @@ def python_of(name: str) -> str:
     Raises:
         CalledProcessError: venv or pip failed, and has printed the reason.
     """
-    folder, requirements = BUILD / name, PEERS / name / "requirements.txt"
-    python, installed = folder / "bin" / "python", folder / "installed.txt"
+    folder = BUILD / name
+    requirements = PEERS / name / "requirements.txt"
+    python = folder / "bin" / "python"
+    installed = folder / "installed.txt"
     if not installed.exists() or installed.read_text() != requirements.read_text():
         print(f"installing {name} into {folder}, which takes some minutes the first time", flush=True)
         subprocess.run([sys.executable, "-m", "venv", "--clear", str(folder)], check=True)

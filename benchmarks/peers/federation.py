@@ -31,7 +31,9 @@ from fedbus.bus.schemas.payload import OPERATOR
 
 APP = Path(__file__).absolute().parent / "flower" / "site_app"
 SITES = ("bern", "lyon", "oslo")
-INITIAL, MODEL, ROUNDS = "initial.npz", "model.bin", "rounds.json"
+INITIAL = "initial.npz"
+MODEL = "model.bin"
+ROUNDS = "rounds.json"
 _FEDBUS = (sys.executable, "-m", "fedbus.agents.tools.cli")
 
 
@@ -93,7 +95,8 @@ def _with_fedbus(python: str, rounds: int) -> Federated:
         up = start("up", "--port", "0", "--nats-port", "0", stdout=subprocess.PIPE)
         if not any("Start a run" in line for line in up.stdout or ()):
             sys.exit("fedbus up has failed")
-        memory, code = stack.enter_context(_sampled(up.pid)), ("--code", f"flower:{APP}")
+        memory = stack.enter_context(_sampled(up.pid))
+        code = ("--code", f"flower:{APP}")
         invited = subprocess.check_output([*_FEDBUS, "site", "invite", *SITES], text=True)
         for site, line in zip(SITES, re.findall(r"site join \S+ --token \S+", invited), strict=True):
             own_cache = os.environ | {"XDG_CACHE_HOME": str(Path(site, "cache").absolute())}
@@ -112,12 +115,17 @@ async def _follow(name: str) -> Federated:
         run = await session.get_run(name)
         await run.wait()
         events = [(event.time.timestamp(), event.data) async for event in run.events()]
-    models = [(at, data.model) for at, data in events if isinstance(data, ModelPublished)]
-    scores = [(at, data) for at, data in events if isinstance(data, ModelEvaluated) and data.round]
+    models = [(seconds, data.model) for seconds, data in events if isinstance(data, ModelPublished)]
+    evaluations = [(seconds, data) for seconds, data in events if isinstance(data, ModelEvaluated)]
+    trained = [(seconds, score) for seconds, score in evaluations if score.round > 0]
+    _, last_model = models[-1]
     async with Bus.connect(BrokerDiscovery(OPERATOR).settings, name="benchmark") as bus:
-        await bus.objects.fetch_to(models[-1][1], Path(MODEL))
-    losses = [data.updated.loss or 0.0 for _, data in sorted(scores, key=lambda score: score[1].round)]
-    return Federated(times=[*(at for at, _ in models), scores[-1][0]], losses=losses)
+        await bus.objects.fetch_to(last_model, Path(MODEL))
+    scores = sorted((score for _, score in trained), key=lambda score: score.round)
+    losses = [score.updated.loss or 0.0 for score in scores]
+    model_times = [seconds for seconds, _ in models]
+    last_score_time, _ = trained[-1]
+    return Federated(times=[*model_times, last_score_time], losses=losses)
 
 
 def main() -> None:

@@ -21,7 +21,8 @@ class Adapted(nn.Linear):
 
     def __init__(self, width: int, rank: int) -> None:
         super().__init__(width, width)
-        self.lora_A, self.lora_B = nn.Linear(width, rank, bias=False), nn.Linear(rank, width, bias=False)
+        self.lora_A = nn.Linear(width, rank, bias=False)
+        self.lora_B = nn.Linear(rank, width, bias=False)
 
     def forward(self, inputs: Tensor) -> Tensor:
         """Return outputs [..., width] for inputs [..., width]."""
@@ -35,8 +36,10 @@ class Attention(nn.Module):
     def __init__(self, width: int, heads: int, rank: int) -> None:
         super().__init__()
         self._heads = heads
-        self.q_proj, self.v_proj = Adapted(width, rank), Adapted(width, rank)
-        self.k_proj, self.o_proj = nn.Linear(width, width), nn.Linear(width, width)
+        self.q_proj = Adapted(width, rank)
+        self.v_proj = Adapted(width, rank)
+        self.k_proj = nn.Linear(width, width)
+        self.o_proj = nn.Linear(width, width)
 
     def forward(self, inputs: Tensor) -> Tensor:
         """Return outputs [n, tokens, width] for inputs [n, tokens, width]."""
@@ -52,7 +55,8 @@ class Block(nn.Module):
     def __init__(self, width: int, heads: int, rank: int) -> None:
         super().__init__()
         self.attention = Attention(width, heads, rank)
-        self.layernorm_before, self.layernorm_after = nn.LayerNorm(width, eps=1e-12), nn.LayerNorm(width, eps=1e-12)
+        self.layernorm_before = nn.LayerNorm(width, eps=1e-12)
+        self.layernorm_after = nn.LayerNorm(width, eps=1e-12)
         self.mlp = nn.ModuleDict({"fc1": nn.Linear(width, 2 * width), "fc2": nn.Linear(2 * width, width)})
 
     def forward(self, inputs: Tensor) -> Tensor:

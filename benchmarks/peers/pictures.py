@@ -31,7 +31,9 @@ class Sources(Protocol):
 
 def sources(folder: Path, *, model: str, size: int, channels: int) -> dict[str, str]:
     """Return the folders with the model's artifacts and its images. Create those that do not exist."""
-    users, held_out, artifacts = folder / "users", folder / "held_out", folder / "artifacts"
+    users = folder / "users"
+    held_out = folder / "held_out"
+    artifacts = folder / "artifacts"
     for dataset, split, count in ((users, "train", None), (held_out, "test", HELD_OUT)):
         if not (dataset / MANIFEST_NAME).exists():
             _write(dataset, split, count, ImageFormat(size=size, channels=3 if channels == 3 else 1))
@@ -56,7 +58,8 @@ def coloured(images: NDArray[np.uint8], size: int) -> NDArray[np.uint8]:
 
 def _write(folder: Path, split: str, count: int | None, image: ImageFormat) -> None:
     loaded = load_split(split)
-    images, labels = loaded.images[:count], loaded.labels[:count]
+    images = loaded.images[:count]
+    labels = loaded.labels[:count]
     if image.channels == 3:
         images = coloured(images, image.height)
     entries = [

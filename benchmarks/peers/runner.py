@@ -19,7 +19,8 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
+PR_SET_PDEATHSIG = 1
+PR_SET_CHILD_SUBREAPER = 36
 SAMPLE_S, SAMPLE_SHARE = 0.25, 0.02
 """Shortest interval between two memory samples in seconds, and the largest share of a CPU for taking them. Sampling
 takes CPU time away from the command."""
@@ -73,14 +74,19 @@ def measured(command: list[str], *, deadline_s: float) -> Usage:
 def _measured(command: list[str], deadline_s: float) -> Usage:
     # A blocked SIGCHLD stays pending until sigtimedwait, so the end of a process is noticed immediately.
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])
-    started, busy = time.monotonic(), _busy()
+    started = time.monotonic()
+    busy = _busy()
     child = os.posix_spawnp(command[0], command, os.environ, setsigmask=[])
-    status, wall_s, peak, deadline = None, 0.0, 0, started + deadline_s
+    status = None
+    wall_s = 0.0
+    peak = 0
+    deadline = started + deadline_s
     seen: dict[tuple[int, int], float] = {}
     while True:
         for pid, code in _ended():
             if pid == child:
-                status, wall_s = os.waitstatus_to_exitcode(code), time.monotonic() - started
+                status = os.waitstatus_to_exitcode(code)
+                wall_s = time.monotonic() - started
                 deadline = min(deadline, time.monotonic() + LINGER_S)
         sampling_started = time.process_time()
         family = descendants(os.getpid())
@@ -112,7 +118,8 @@ def descendants(of: int) -> list[int]:
             continue
         if state != "Z":
             children.setdefault(int(parent), []).append(int(path.parent.name))
-    result, pending = [], [of]
+    result = []
+    pending = [of]
     while pending:
         direct = children.get(pending.pop(), [])
         result += direct

@@ -75,7 +75,8 @@ def race_sites(workload: str, names: Sequence[str], repeat: int, rounds: int | N
         return []
     parameters, usual_rounds = SITE_WORKLOADS[workload]
     print(f"{workload}: {len(SITES)} sites train and evaluate {parameters:,} parameters", flush=True)
-    first, distance = None, 0.0
+    first = None
+    distance = 0.0
     for turn in range(1, repeat + 1):
         for name, own_runs in runs.items():
             try:
@@ -89,7 +90,9 @@ def race_sites(workload: str, names: Sequence[str], repeat: int, rounds: int | N
                 **figures
             )
             print(f"  {turn}/{repeat} {name}: {spent}", flush=True)
-    results = {name: {key: median(run[key] for run in runs[name]) for key in _COLUMNS} for name in runs}
+    results = {}
+    for name, repetitions in runs.items():
+        results[name] = {key: median(run[key] for run in repetitions) for key in _COLUMNS}
     ratios = {key: results[OURS][key] / results[FLOWER][key] for key in _COLUMNS if len(runs) == 2}
     differ = f"parameters and losses differ by up to {distance:.1e}"
     table = Table("", *(heading for heading, _ in _COLUMNS.values()), title=workload, caption=differ, box=box.SIMPLE)

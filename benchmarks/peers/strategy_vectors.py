@@ -94,7 +94,8 @@ def main() -> None:
         sys.exit(__doc__)
     paths = os.pathsep.join([str(ROOT), str(baseline.resolve())])
     with tempfile.TemporaryDirectory(prefix="fedbus-vectors-") as folder:
-        cases, out = Path(folder, "cases.json"), Path(folder, "out.json")
+        cases = Path(folder, "cases.json")
+        out = Path(folder, "out.json")
         cases.write_text(json.dumps(inputs()))
         command = [python_of("flower"), "-m", "benchmarks.peers.flower.strategies", str(cases), str(out)]
         subprocess.run(command, env=environment() | {"PYTHONPATH": paths}, check=True)

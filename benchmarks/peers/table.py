@@ -99,7 +99,8 @@ def table_of(title: str, results: Mapping[str, Result]) -> Table:
     table.columns[0].no_wrap = True
     for name, result in results.items():
         seconds = (result.first_round_s, result.later_round_s, result.command_s, result.cpu_s)
-        memory, arithmetic = result.peak_bytes / 2**20, "" if result.arithmetic is None else f"{result.arithmetic:.0%}"
+        memory = result.peak_bytes / 2**20
+        arithmetic = "" if result.arithmetic is None else f"{result.arithmetic:.0%}"
         times = (f"{value:.{4 if value < 0.1 else 2}f}" for value in seconds)
         table.add_row(name, *times, f"{memory:.0f}", f"{result.accuracy:.2%}", arithmetic)
     for ours in (OURS, SIMULATED):

@@ -73,7 +73,8 @@ class Client:
     """Trains users and evaluates models. Model and data stay in memory between calls."""
 
     def __init__(self, folder: Path, plan: Plan) -> None:
-        self._folder, self._plan = folder, plan
+        self._folder = folder
+        self._plan = plan
         self._arrays: dict[str, NDArray[Any]] = {}
 
     def train(self, model: Vector, round: int, place: int) -> Vector:
@@ -87,7 +88,8 @@ class Client:
 
         # Each core trains another user at the same time.
         torch.set_num_threads(1)
-        number, seed = plan.cohorts[round - 1][place], plan.seeds[round - 1][place]
+        number = plan.cohorts[round - 1][place]
+        seed = plan.seeds[round - 1][place]
         user = User(str(number), self._array("images")[number], self._array("labels")[number])
         pixels = self._pixels(user.images)
         self.engine.set_learning_rate(plan.learning_rates[round - 1])

@@ -114,7 +114,8 @@ def prepare(workload: Workload, folder: Path) -> None:
     settings = {**workload.settings, **sources_setting}
     (folder / SETTINGS).write_text(json.dumps(settings))
     run = resolve_settings(settings, Path())
-    config, sources = run.config, run.sources
+    config = run.config
+    sources = run.sources
     assert isinstance(sources, RunSources)
     read = read_sources(config, sources)
     model = read.manifest.model
@@ -174,5 +175,6 @@ def weights(manifest: ArtifactManifest, folder: Path) -> dict[str, NDArray[np.fl
 
 
 def _labels(config: RunConfig, number: int, truth: Sequence[int], classes: int) -> Sequence[int | None]:
-    rate, user = config.labelling.error_rate, user_name(number, config.users)
+    rate = config.labelling.error_rate
+    user = user_name(number, config.users)
     return simulated_labels(truth, classes, error_rate=rate, seed=config.seed, user=user)

@@ -12,7 +12,10 @@ from playwright.async_api import Page, async_playwright
 from benchmarks.rehearsal.school import FLAG, Camera, School, lesson_command, shown
 from fedbus.agents.tools.system.chromium import find_chromium
 
-HONEST_ROUNDS, QUIET_ROUNDS, LOUD_ROUNDS, DEFENDED_ROUNDS = 3, 1, 2, 4
+HONEST_ROUNDS = 3
+QUIET_ROUNDS = 1
+LOUD_ROUNDS = 2
+DEFENDED_ROUNDS = 4
 MOST_REPEATS = 20
 """Most further rounds for a saboteur who is late. A round closes without its slowest phones."""
 OnScreen = Callable[[str, Page], Awaitable[None]]
@@ -36,7 +39,8 @@ class Outcome:
 
 async def rehearse(school: School, link: str, phones: int, on_screen: OnScreen) -> Outcome:
     """Give a lesson from the teacher's link to its deletion."""
-    outcome, rounds = Outcome(), 0
+    outcome = Outcome()
+    rounds = 0
 
     async def show(name: str, phone: Page | None = None) -> None:
         await on_screen(f"projector-{name}", school.teacher)
@@ -46,7 +50,8 @@ async def rehearse(school: School, link: str, phones: int, on_screen: OnScreen) 
     async def train(phase: str, count: int) -> None:
         nonlocal rounds
         for _ in range(count):
-            rounds, began = rounds + 1, time.perf_counter()
+            rounds = rounds + 1
+            began = time.perf_counter()
             outcome.scores[phase] = await school.train(rounds)
             if phase == "honest":
                 outcome.round_s.append(time.perf_counter() - began)

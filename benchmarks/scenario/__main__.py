@@ -75,8 +75,10 @@ class Judge:
 
     def __init__(self, artifacts: Path, data: Path, settings: LabellerSettings) -> None:
         asyncio.run(label_dataset(data, LABELLING, settings, drop_unlabelled=True))
-        manifest, dataset = load_manifest(artifacts, verify=False), load_dataset(data)
-        paths, kind = artifact_paths(manifest, artifacts), open_task_type(manifest.kind, manifest.model)
+        manifest = load_manifest(artifacts, verify=False)
+        dataset = load_dataset(data)
+        paths = artifact_paths(manifest, artifacts)
+        kind = open_task_type(manifest.kind, manifest.model)
         engine = open_remembering(manifest, paths, choice=choose(offered=manifest.offered), threads=2)
         classes = manifest.model.classes
         self._scorer = HeldOutScorer(engine, kind, dataset.examples, dataset.labels, classes=classes)
@@ -84,7 +86,8 @@ class Judge:
 
     def compare(self, base: bytes, newest: bytes) -> Agreement:
         """Return the agreement of the models with these parameters, and how many right predictions were lost."""
-        before, after = self._is_right(base), self._is_right(newest)
+        before = self._is_right(base)
+        after = self._is_right(newest)
         return Agreement(before.mean(), after.mean(), (before & ~after).sum() / before.sum())
 
     def _is_right(self, parameters: bytes) -> NDArray[np.bool_]:
@@ -95,7 +98,8 @@ class Judge:
 def measure(settings: Settings, judges: dict[str, Judge]) -> list[Agreement]:
     """Simulate one run, and return the verdict of each judge on its newest model."""
     run = fedbus.simulate({"labelling": LABELLING.model_dump(), "strategy": "whitened", **settings})
-    view, objects = run.view, run._bus.objects.contents
+    view = run.view
+    objects = run._bus.objects.contents
     newest = view.rounds[max(view.rounds)].rules.published
     assert view.started is not None
     assert newest is not None
@@ -118,7 +122,8 @@ def main() -> None:
     results: dict[str, list[list[Agreement]]] = {name: [] for name in arguments.variants}
     for seed in range(arguments.seeds):
         with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as temporary:
-            data, copy = Path(temporary, "data"), Path(temporary, "copy")
+            data = Path(temporary, "data")
+            copy = Path(temporary, "copy")
             prepare_data(Preparation(photos, data, model=artifacts, held_out=HELD_OUT_SHARE, seed=seed))
             # A judge removes the photos without a label. Users keep theirs.
             shutil.copytree(data, copy)

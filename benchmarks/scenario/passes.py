@@ -54,7 +54,8 @@ def write_files(folder: Path, model: ViTForImageClassification, photos: list[Pat
     (folder / "artifacts").symlink_to(build_pretrained(DEFAULT_MODEL, report=print))
     (folder / "runtime").symlink_to(TAB / "node_modules" / "onnxruntime-web" / "dist")
     (folder / "stock").symlink_to(stock_model(model))
-    processor, classes = AutoImageProcessor.from_pretrained(DEFAULT_MODEL), []
+    processor = AutoImageProcessor.from_pretrained(DEFAULT_MODEL)
+    classes = []
     for batch in range(len(photos) // BATCH):
         images = [Image.open(path).convert("RGB") for path in photos[batch * BATCH :][:BATCH]]
         pixels = processor(images, return_tensors="pt").pixel_values
@@ -67,7 +68,8 @@ def write_files(folder: Path, model: ViTForImageClassification, photos: list[Pat
 def stock_model(model: ViTForImageClassification) -> Path:
     """Return a folder with the model as transformers.js expects it. Write it if it is missing."""
     folder = OUT / "stock-vit"
-    exact, quantized = folder / "onnx" / "model.onnx", folder / "onnx" / "model_quantized.onnx"
+    exact = folder / "onnx" / "model.onnx"
+    quantized = folder / "onnx" / "model_quantized.onnx"
     if not quantized.exists():
         exact.parent.mkdir(parents=True, exist_ok=True)
         model.config.save_pretrained(folder)
@@ -96,7 +98,8 @@ def take_turns(page: Page, contenders: list[str], threads: int, turns: int) -> d
 
 def limit_ms(page: Page, config: ViTConfig) -> float:
     """Return the processor's limit. The last layer needs only keys and values of all tokens."""
-    width, whole_layers = config.hidden_size, config.num_hidden_layers - 1
+    width = config.hidden_size
+    whole_layers = config.num_hidden_layers - 1
     tokens = 1 + (config.image_size // config.patch_size) ** 2
     integers = tokens * width * (whole_layers * (4 * width + 2 * config.intermediate_size) + 2 * width)
     floats = tokens * width * (whole_layers * 2 * tokens + config.num_channels * config.patch_size**2)
@@ -115,7 +118,8 @@ def main() -> None:
     count = max(arguments.compared, BATCH * (1 + arguments.turns))
     photos = sorted((arguments.photos or example_photos()).iterdir())[:count]
     model = ViTForImageClassification.from_pretrained(DEFAULT_MODEL, attn_implementation="eager").eval()
-    times, cores = {}, available_cores()
+    times = {}
+    cores = available_cores()
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder:
         expected = write_files(Path(folder), model, photos)
         for has_flag in (False, True):

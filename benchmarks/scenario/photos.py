@@ -64,8 +64,12 @@ def objects_of(kind: str) -> list[Path]:
 @cache
 def wallpapers() -> list[Path]:
     """Return the wallpapers that are large enough."""
-    found = (path for folder in WALLPAPERS for path in (_root() / folder).rglob("*") if path.suffix in (".jpg", ".png"))
-    return sorted({path.resolve() for path in found if path.exists() and _shorter_side(path) >= SMALLEST})
+    paths = (path for folder in WALLPAPERS for path in (_root() / folder).rglob("*"))
+    return sorted({path.resolve() for path in paths if _is_large_picture(path)})
+
+
+def _is_large_picture(path: Path) -> bool:
+    return path.suffix in (".jpg", ".png") and path.exists() and _shorter_side(path) >= SMALLEST
 
 
 def _shorter_side(path: Path) -> int:
@@ -144,7 +148,8 @@ def photos_of(kind: str, count: int, *, phone: int, objects: slice = slice(None)
 def write_photos(folder: Path, count: int, *, seed: int = 0) -> None:
     """Write ``count`` photos into a folder. Every thing is shown about equally often."""
     random = np.random.default_rng(seed)
-    shown, behind = things(), wallpapers()
+    shown = things()
+    behind = wallpapers()
     if (most := max(1, count // PHOTOS_OF_A_THING)) < len(shown):
         shown = [shown[index] for index in random.permutation(len(shown))[:most]]
     folder.mkdir(parents=True, exist_ok=True)

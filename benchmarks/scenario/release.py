@@ -41,9 +41,11 @@ def measure(source: Path, arguments: list[str], log: Path) -> dict[str, float]:
     """Run the demo of a checkout, and return its figures."""
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder, log.open("w") as output:
         environment = os.environ | {"PYTHONPATH": str(source), "XDG_CACHE_HOME": folder, "HF_HUB_CACHE": HF_HUB_CACHE}
-        command, started = [sys.executable, "-P", "-m", "fedbus", *arguments, "--out", "out"], time.monotonic()
+        command = [sys.executable, "-P", "-m", "fedbus", *arguments, "--out", "out"]
+        started = time.monotonic()
         subprocess.run(command, cwd=folder, env=environment, stdout=output, stderr=output, check=True)
-        seconds, report = time.monotonic() - started, json.loads(Path(folder, "out", "report.json").read_text())
+        seconds = time.monotonic() - started
+        report = json.loads(Path(folder, "out", "report.json").read_text())
     first, *later = report["rounds"]
     return {
         "first round without labelling, s": first["seconds"] - report["time"]["labelling"],
@@ -62,7 +64,8 @@ def main() -> None:
     parser.add_argument("--clients", nargs="+", default=["browser:1", "native:2"])
     parser.add_argument("--users", type=int, default=100)
     arguments = parser.parse_args()
-    demo, results = demo_arguments(example_photos(PER_USER * arguments.users), arguments.users), {}
+    demo = demo_arguments(example_photos(PER_USER * arguments.users), arguments.users)
+    results = {}
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder:
         sources = [
             checkout(commit, Path(folder, name)) for commit, name in zip(arguments.commits, ("new", "old"), strict=True)

@@ -37,9 +37,14 @@ def own_photos(folder: Path, users: int, per_user: int = PER_USER) -> tuple[Path
 
     The demo would label a fifth of all photos, however few users it has.
     """
-    root, suffixes = folder.resolve(), image_suffixes()
-    files = (path for path in root.rglob("*") if path.suffix.lower() in suffixes and path.is_file())
-    found = sorted(path for path in files if not any(part.startswith(".") for part in path.relative_to(root).parts))
+    root = folder.resolve()
+    suffixes = image_suffixes()
+    found = []
+    for path in root.rglob("*"):
+        is_hidden = any(part.startswith(".") for part in path.relative_to(root).parts)
+        if path.suffix.lower() in suffixes and path.is_file() and not is_hidden:
+            found.append(path)
+    found.sort()
     random.Random(0).shuffle(found)
     chosen = list(islice(filter(_is_image, found), users * per_user))
     if len(chosen) < users * per_user:
@@ -97,7 +102,8 @@ def main() -> None:
     if arguments.from_folder:
         photos, users = own_photos(Path(arguments.from_folder), arguments.users, per_user)
     else:
-        photos, users = example_photos(per_user * arguments.users), arguments.users
+        photos = example_photos(per_user * arguments.users)
+        users = arguments.users
     command = [*demo_arguments(photos, users, arguments.labeller or LABELLER), *further]
     print(shlex.join(["fedbus", *command]), flush=True)
     os.execv(sys.executable, [sys.executable, "-m", "fedbus", *command])

@@ -54,7 +54,8 @@ class BrowserContender:
     """An engine or library in a web worker of the page. Raises UnsupportedCaseError when it cannot train the case."""
 
     def __init__(self, page: Page, work: Work, name: str, threads: int) -> None:
-        self._page, self._name = page, f"{name}:{threads}"
+        self._page = page
+        self._name = f"{name}:{threads}"
         self._send({"do": "open", "engine": name, "threads": threads, "folder": f"{_CASES}/{work.folder.name}"})
 
     def check(self) -> CheckedSteps:

@@ -88,7 +88,8 @@ class _Block(nn.Module):
     def __init__(self, width: int, heads: int) -> None:
         super().__init__()
         self.heads = heads
-        self.layernorm_before, self.layernorm_after = nn.LayerNorm(width), nn.LayerNorm(width)
+        self.layernorm_before = nn.LayerNorm(width)
+        self.layernorm_after = nn.LayerNorm(width)
         self.attention = nn.ModuleDict({f"{part}_proj": nn.Linear(width, width) for part in "qkvo"})
         self.mlp = nn.ModuleDict({"fc1": nn.Linear(width, 4 * width), "fc2": nn.Linear(4 * width, width)})
 
@@ -195,7 +196,8 @@ def describe_for_browsers(work: Work, expected: NDArray[np.float32]) -> None:
 
     `expected` are torch's parameters after `CHECKED_STEPS` steps.
     """
-    case, folder = work.case, work.folder
+    case = work.case
+    folder = work.folder
     floats = {"inputs": work.inputs, "images": work.images, "base": work.base, "expected": expected}
     for name, values in floats.items():
         values.astype("<f4").tofile(folder / f"{name}.f32")

@@ -20,7 +20,8 @@ from fedbus.artifacts.building.step.parity_check import FLOAT16_TOLERANCE
 from fedbus.bus.errors import FedbusError
 
 WASM = "browser ort-wasm"
-TENSORFLOW, TENSORFLOW_SLOW = "browser tfjs-wasm", "browser tfjs-cpu"
+TENSORFLOW = "browser tfjs-wasm"
+TENSORFLOW_SLOW = "browser tfjs-cpu"
 WARM_MS, TURN_MS = 1_500.0, 300.0
 """Milliseconds of warm-up and of each measurement. Browsers optimise code only after it has run for a while."""
 ENOUGH_S = 60.0
@@ -75,7 +76,8 @@ def compare(case: Case, page: Page, out: Path, *, turns: int, threads: int, brow
         contenders[name] = contender
     for contender in contenders.values():
         contender.turn(WARM_MS)
-    measured, started = list[dict[str, float]](), time.monotonic()
+    measured = list[dict[str, float]]()
+    started = time.monotonic()
     while len(measured) < turns and time.monotonic() - started < ENOUGH_S:
         measured.append({name: min(contender.turn(TURN_MS)) for name, contender in contenders.items()})
     return Outcome(case.name, {name: min(turn[name] for turn in measured) for name in contenders}, reasons)

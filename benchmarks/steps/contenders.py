@@ -64,7 +64,9 @@ class Torch:
     def __init__(self, work: Work) -> None:
         torch.set_num_threads(1)
         manifest = work.manifest
-        mode, seed, tokens = parse_mode(manifest.mode), manifest.build.seed, isinstance(manifest.model, TextSpec)
+        mode = parse_mode(manifest.mode)
+        seed = manifest.build.seed
+        tokens = isinstance(manifest.model, TextSpec)
         self._model = TrainableModel(work.case.base().module, mode, seed=seed, tokens=tokens).eval()
         named = dict(self._model.plain_parameters())
         self._tensors = [named[tensor.name] for tensor in manifest.trainable]
@@ -88,7 +90,8 @@ class Torch:
     def train_step(self, features: NDArray[np.float32], targets: NDArray[np.int64]) -> float:
         """Take a step and return the loss before it."""
         outputs = self._model(torch.from_numpy(features))
-        rows, labels = outputs.flatten(0, -2), torch.from_numpy(targets).flatten()
+        rows = outputs.flatten(0, -2)
+        labels = torch.from_numpy(targets).flatten()
         loss = torch.nn.functional.cross_entropy(rows, labels, label_smoothing=self._smoothing)
         self._optimizer.zero_grad()
         loss.backward()
@@ -111,7 +114,9 @@ class NativeContender:
     """A trainer in this process. `expected` are torch's parameters after the steps of `check`."""
 
     def __init__(self, work: Work, trainer: Trainer, expected: NDArray[np.float32]) -> None:
-        self._work, self._trainer, self._expected = work, trainer, expected
+        self._work = work
+        self._trainer = trainer
+        self._expected = expected
 
     def check(self) -> CheckedSteps:
         """Take the steps that are compared with torch."""
@@ -121,7 +126,8 @@ class NativeContender:
 
     def turn(self, milliseconds: float) -> list[float]:
         """Repeat the measured work for at least this long. Return the milliseconds of each repetition."""
-        work, trainer = self._work, self._trainer
+        work = self._work
+        trainer = self._trainer
         trainer.begin(work.base, work.rate)
         times: list[float] = []
         while sum(times) < milliseconds:

@@ -7,7 +7,9 @@ from collections.abc import Iterator
 import torch
 from torch import nn
 
-_STEM, _HEAD, _CLASSES = 32, 1_280, 1_000
+_STEM = 32
+_HEAD = 1_280
+_CLASSES = 1_000
 _STAGES = (
     # expansion, kernel, stride, channels, blocks
     (1, 3, 1, 16, 1),
@@ -61,7 +63,8 @@ def _blocks() -> Iterator[nn.Module]:
     width = _STEM
     for expansion, kernel, first_stride, channels, count in _STAGES:
         for number in range(count):
-            inner, stride = width * expansion, 1 if number else first_stride
+            inner = width * expansion
+            stride = 1 if number else first_stride
             layers = _convolution(width, inner, 1) if expansion > 1 else []
             layers += _convolution(inner, inner, kernel, stride, groups=inner)
             layers += _convolution(inner, channels, 1)[:-1]

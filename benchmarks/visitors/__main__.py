@@ -14,17 +14,16 @@ from benchmarks.visitors.rounds import Crowd, in_groups
 from benchmarks.visitors.tabs import teach_in_tabs
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 
-VISITORS, PHOTOS = 50, 3
+VISITORS = 50
+PHOTOS = 3
 HELD_OUT = 6 * len(CLASSES)
 
 
 async def measure(tabs: int | None) -> None:
     """Print the agreement of the base model and of the last one."""
     artifacts = build_pretrained(DEFAULT_MODEL, report=print)
-    crowd, photos = (
-        Crowd(artifacts, decoded(bird_photos(HELD_OUT, 1), artifacts)),
-        bird_photos(PHOTOS * (tabs or VISITORS), 0),
-    )
+    crowd = Crowd(artifacts, decoded(bird_photos(HELD_OUT, 1), artifacts))
+    photos = bird_photos(PHOTOS * (tabs or VISITORS), 0)
     if tabs:
         runs = {f"{tabs} tabs": [model for _, model in await teach_in_tabs(artifacts, photos, tabs)]}
     else:
@@ -34,7 +33,8 @@ async def measure(tabs: int | None) -> None:
             "one in five hostile": await crowd.teach(visitors, has_enemy=True),
         }
     for name, (base, *models) in runs.items():
-        before, after = await crowd.accuracy(base), await crowd.accuracy(models[-1])
+        before = await crowd.accuracy(base)
+        after = await crowd.accuracy(models[-1])
         print(f"{name}: {before:.1%} → {after:.1%} of {HELD_OUT} photos, after {len(models)} rounds")
 
 

@@ -41,10 +41,13 @@ CLASSES = {bird: index for index, birds in _BY_CLASS.items() for bird in birds.s
 
 def bird_photos(count: int, seed: int) -> list[tuple[bytes, int]]:
     """Return JPEG files with their classes."""
-    random, photos = np.random.default_rng(seed), []
-    birds = [path for path in things() if path.parent.name == "birds" and path.stem in CLASSES]
+    random = np.random.default_rng(seed)
+    photos = []
+    all_birds = [path for path in things() if path.parent.name == "birds"]
+    birds = [path for path in all_birds if path.stem in CLASSES]
     for number in random.permutation(count):
-        bird, file = birds[number % len(birds)], io.BytesIO()
+        bird = birds[number % len(birds)]
+        file = io.BytesIO()
         behind = wallpapers()[random.integers(len(wallpapers()))]
         photo(bird, behind, random, tilt=45, smallest=0.5).save(file, "JPEG", quality=90)
         photos.append((file.getvalue(), CLASSES[bird.stem]))

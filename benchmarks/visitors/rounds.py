@@ -49,7 +49,8 @@ class Crowd(Driver):
 
     def __init__(self, artifacts: Path, held_out: Labelled) -> None:
         super().__init__(MemoryObjects())
-        self._artifacts, manifest = artifacts, load_manifest(artifacts, verify=False)
+        self._artifacts = artifacts
+        manifest = load_manifest(artifacts, verify=False)
         self._kind = open_task_type(manifest.kind, manifest.model)
         choice = choose(offered=manifest.offered)
         self._engine = open_remembering(manifest, artifact_paths(manifest, artifacts), choice=choice)
@@ -81,9 +82,12 @@ class Crowd(Driver):
         self.objects = bus.objects
         run = prepared(self._artifacts, **settings)
         started = await start_run(bus, "bench", run.config, run.sources)
-        self._plan_state, self._rounds, self._events = RunState(started), RunAggregation(started), list[Payload]()
+        self._plan_state = RunState(started)
+        self._rounds = RunAggregation(started)
+        self._events = list[Payload]()
         await self.publish(RoundStarted(run="bench", round=1))
-        models, waiting = [await self.objects.get(started.base_model)], iter(visitors)
+        models = [await self.objects.get(started.base_model)]
+        waiting = iter(visitors)
         for number in range(1, len(visitors) // PLACES + 1):
             while await self.dispatch(self._plan_state):
                 pass

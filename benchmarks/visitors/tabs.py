@@ -36,7 +36,8 @@ PAGE = """<!doctype html><meta name="viewport" content="width=device-width"><tit
 WAIT_MS = 1_800_000
 PATIENCE_S = 20
 """Seconds that the last visitors wait for their answers to arrive."""
-WIDTH, HEIGHT = 390, 844
+WIDTH = 390
+HEIGHT = 844
 
 
 async def show_example(page: Page, example: bytes | str) -> None:
@@ -56,13 +57,15 @@ async def visit(
     """Answer for each example, and leave once all have arrived. Photograph the first visit."""
     async with turns, await browser.new_context(viewport={"width": WIDTH, "height": HEIGHT}, is_mobile=True) as context:
         context.set_default_timeout(WAIT_MS)
-        page, is_shown = await context.new_page(), False
+        page = await context.new_page()
+        is_shown = False
         await page.goto(url)
         for number, (example, label) in enumerate(answers):
             await show_example(page, example)
             is_right = await page.locator("[part~=answer]").inner_text() == label
             if number == 0 and not shots:
-                is_shown, shots[:] = True, [b""]
+                is_shown = True
+                shots[:] = [b""]
                 shots[0] = await page.screenshot()
             await page.locator("[part~=right]" if is_right else "[part~=wrong]").click()
             if not is_right:
@@ -103,10 +106,8 @@ async def teach_in_tabs(
             token, record = new_token("train", run="birds")
             await bus.tokens.put(record)
             started = await begin_run(bus, "birds", run.config, run.sources, first_round=True)
-            page, turns = (
-                HTMLResponse(PAGE.format(gateway=system.connection.gateway_url, token=token)),
-                asyncio.Semaphore(PLACES),
-            )
+            page = HTMLResponse(PAGE.format(gateway=system.connection.gateway_url, token=token))
+            turns = asyncio.Semaphore(PLACES)
             async with serving(page, listener, stop=asyncio.Event()):
                 named = [(file, classes[at]) for file, at in answers]
                 await asyncio.gather(*(visit(browser, origin, named[at::tabs], turns, shots) for at in range(tabs)))

@@ -13,7 +13,8 @@ def main() -> None:
     """Answer each round."""
     flare.init()
     rows = np.load(Path(sys.argv[1]) / f"{flare.get_site_name()}.npy")
-    design, labels = rows[:, :-1], rows[:, -1:]
+    design = rows[:, :-1]
+    labels = rows[:, -1:]
     while flare.is_running():
         (coefficients,) = flare.receive().params.values()
         probabilities = 1 / (1 + np.exp(-design @ coefficients))

@@ -43,7 +43,8 @@ class PlannedUsers(FedAvg):
     def __init__(self, folder: Path, task: Task) -> None:
         # Only the server evaluates, as in the other frameworks.
         super().__init__(fraction_evaluate=0.0)
-        self._folder, self._task = str(folder), task
+        self._folder = str(folder)
+        self._task = task
 
     def configure_train(
         self, server_round: int, arrays: ArrayRecord, config: ConfigRecord, grid: Grid

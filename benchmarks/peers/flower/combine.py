@@ -29,5 +29,6 @@ if __name__ == "__main__":
     ]
     began = time.perf_counter(), time.process_time()
     next_model(strategy, 1, results)
-    wall, cpu = time.perf_counter() - began[0], time.process_time() - began[1]
+    wall = time.perf_counter() - began[0]
+    cpu = time.process_time() - began[1]
     print(json.dumps({"seconds": wall, "cpu_s": cpu, "memory_mb": peak_growth_mb(before)}))

@@ -64,7 +64,8 @@ def main(grid: Grid, context: Context) -> None:
 
 def _replies(grid: Grid, messages: list[Message]) -> list[Vector]:
     """Send the messages and return the parameters [users, n] from every node."""
-    pending, arrays = set(grid.push_messages(messages)), []
+    pending = set(grid.push_messages(messages))
+    arrays = []
     while pending:
         for reply in grid.pull_messages(pending):
             pending.discard(reply.metadata.reply_to_message_id)

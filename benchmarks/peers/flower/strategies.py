@@ -56,7 +56,9 @@ class Scaffold:
     """
 
     def __init__(self, model: Vector, users: int) -> None:
-        self.model, self.control, self._users = model, np.zeros_like(model), users
+        self.model = model
+        self.control = np.zeros_like(model)
+        self._users = users
         self._strategy = baseline("ScaffoldStrategy")
 
     def next(self, number: int, deltas: Sequence[Vector], case: Mapping[str, Any]) -> Vector:
@@ -77,7 +79,8 @@ def fednova(model: Vector, number: int, deltas: Sequence[Vector], case: Mapping[
     """Return the next model of FedNova in Flower's baseline ``niid_bench``."""
     results = []
     for delta, examples, steps in zip(deltas, case["examples"], case["steps"], strict=True):
-        velocity, worth = 0.0, 0.0
+        velocity = 0.0
+        worth = 0.0
         for _ in range(steps):
             # With a constant gradient of 1, the client has moved by the normaliser a_i.
             velocity = case["momentum"] * velocity + 1

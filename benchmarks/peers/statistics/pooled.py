@@ -29,14 +29,16 @@ def main(folder: str, kind: str, label: str, event: str = "") -> None:
         began = time.perf_counter()
         table = inputs.assign(time_=labels, site_=sites)
         cox = CoxPHFitter().fit(table, "time_", event, strata="site_", fit_options=PRECISE)
-        estimates, errors = cox.params_, cox.standard_errors_
+        estimates = cox.params_
+        errors = cox.standard_errors_
     else:
         inputs.insert(0, "", 1.0)
         outcomes = labels if kind == "ols" else labels.astype("category").cat.codes
         began = time.perf_counter()
         model = {"logit": sm.Logit, "mnlogit": sm.MNLogit, "ols": sm.OLS}[kind](outcomes, inputs)
         fitted = model.fit() if kind == "ols" else model.fit(disp=False)
-        estimates, errors = fitted.params, fitted.bse
+        estimates = fitted.params
+        errors = fitted.bse
     seconds = time.perf_counter() - began
     coefficients = {}
     by_output = zip(pd.DataFrame(estimates).to_numpy().T, pd.DataFrame(errors).to_numpy().T, strict=True)

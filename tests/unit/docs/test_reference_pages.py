@@ -21,6 +21,14 @@ def test_the_pages_are_up_to_date() -> None:
     assert checked.returncode == 0, checked.stderr
 
 
+def test_the_python_reference_lists_each_member_once_and_no_internals() -> None:
+    lines = (ROOT / "docs" / "reference" / "python.md").read_text().splitlines()
+    members = [line.removeprefix("### ") for line in lines if line.startswith("### ")]
+    assert len(members) == len(set(members))
+    assert {"Run.wait", "Sweep.plot", "Replay.final_model"} <= set(members)
+    assert {"Replay.differ", "Images.spec"}.isdisjoint(members)
+
+
 def test_the_screenshots_have_less_than_two_megabytes() -> None:
     pictures = list((ROOT / "docs" / "pictures").glob("*.png"))
     assert len(pictures) >= 10

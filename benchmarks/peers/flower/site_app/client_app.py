@@ -13,7 +13,8 @@ app = ClientApp()
 def train(message: Message, context: Context) -> Message:
     """Take one step. The targets differ between sites and rounds, so no two updates can share their storage."""
     site = int(context.node_config["partition-id"])
-    random, trained = np.random.default_rng([site, message.content["config"]["server-round"]]), ArrayRecord()
+    random = np.random.default_rng([site, message.content["config"]["server-round"]])
+    trained = ArrayRecord()
     for name, array in sorted(message.content["arrays"].items()):
         values = array.numpy()
         trained[name] = Array(values + 0.1 * (random.random(values.shape, np.float32) - values))

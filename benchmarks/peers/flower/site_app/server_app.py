@@ -18,7 +18,9 @@ app = ServerApp()
 @app.main()
 def main(grid: Grid, context: Context) -> None:
     """Let all nodes train and evaluate in each round."""
-    folder, sites, times = Path(context.run_config["folder"]), context.run_config["sites"], []
+    folder = Path(context.run_config["folder"])
+    sites = context.run_config["sites"]
+    times = []
 
     class Timed(FedAvg):
         def aggregate_train(self, server_round: int, replies: Any) -> Any:
