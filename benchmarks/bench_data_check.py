@@ -33,7 +33,7 @@ def arrays(size: int, folder: Path, *, dtype: str) -> Callable[[], object]:
 def texts(size: int, folder: Path) -> Callable[[], object]:
     """Write a table of labelled texts with ids. Return the function that prepares it."""
     words = np.random.default_rng(0).choice(["good", "bad", "film", "the", "was", "rather"], (size, 20))
-    rows = (f"r{at},{' '.join(text)},{at % 2}" for at, text in enumerate(words))
+    rows = (f"r{index},{' '.join(text)},{index % 2}" for index, text in enumerate(words))
     (folder / "t.csv").write_text("\n".join(["id,text,label", *rows]))
     return partial(data_preparation.prepare_data, Preparation(folder / "t.csv", folder / "out", held_out=0.2))
 

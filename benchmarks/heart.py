@@ -192,17 +192,17 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=5)
     parser.add_argument("--settings", nargs="+", choices=SETTINGS, default=[*SETTINGS])
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
-    given = parser.parse_args()
-    if not given.inside:
+    arguments = parser.parse_args()
+    if not arguments.inside:
         network = f'ip link set lo up; ip link add hub up type bridge; ip address add {HUB}/24 dev hub; exec "$@"'
         command = [sys.executable, "-m", "benchmarks.heart", *sys.argv[1:], "--inside"]
         kept = {name: value for name, value in os.environ.items() if not re.match(r"(?i)FEDBUS_|.*_proxy$", name)}
         os.execvpe("unshare", ["unshare", "-rn", "sh", "-ec", network, "sh", *command], kept)
     with tempfile.TemporaryDirectory() as work, contextlib.chdir(work):
-        write_tables(given.folder)
+        write_tables(arguments.folder)
         request = "openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=hub -addext"
         subprocess.run([*request.split(), f"subjectAltName=IP:{HUB}"], check=True, capture_output=True)
-        results = asyncio.run(measure(given.seeds, given.settings))
+        results = asyncio.run(measure(arguments.seeds, arguments.settings))
     for name, values in results.items():
         print(f"{name:40} {mean(values):.1f} ({min(values):.1f} to {max(values):.1f})")
     write("heart", results)

@@ -414,9 +414,9 @@ async def lesson() -> None:
     def camera(thing: str, count: int, phone: int) -> list[bytes]:
         images = dataset.examples[dataset.labels == dataset.classes.index(thing)]
         files = []
-        for at in range(phone * count, (phone + 1) * count):
+        for index in range(phone * count, (phone + 1) * count):
             file = io.BytesIO()
-            image = Image.fromarray(255 - images[at % len(images), :, :, 0])
+            image = Image.fromarray(255 - images[index % len(images), :, :, 0])
             image.resize((224, 224), Image.Resampling.BICUBIC).save(file, "JPEG")
             files.append(file.getvalue())
         return files
@@ -440,7 +440,7 @@ async def sites() -> None:
         invitations = re.findall(r"site join \S+ --token \S+", await fedbus("site", "invite", *rows))
         for (name, count), invitation in zip(rows.items(), invitations, strict=True):
             patients = [[round(draw.gauss(0, 1), 2) for _ in range(40)] for _ in range(count)]
-            table = [[*(f"lab_{at}" for at in range(40)), "diagnosis"]]
+            table = [[*(f"lab_{index}" for index in range(40)), "diagnosis"]]
             table += [[*map(str, labs), "ill" if draw.gauss(sum(labs), 1) > 0 else "well"] for labs in patients]
             (fedbus.folder / f"{name}.csv").write_text("\n".join(map(",".join, table)))
             words = (*invitation.split(), "--data", f"{name}.csv", "-o", name)

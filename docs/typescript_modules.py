@@ -172,17 +172,23 @@ MODULES = {
     "settings": Module(
         "What the settings of a run mean. Each is named by its path in `run.started`.",
         constants={
-            "SETTING_HELP": ("The meaning of each setting.", {each.path: each.help for each in SETTINGS}),
-            "SETTING_LABELS": ("The name of each setting in the form.", {each.path: each.label for each in SETTINGS}),
-            "SETTING_GROUPS": ("The heading above each setting.", {each.path: each.group for each in SETTINGS}),
+            "SETTING_HELP": ("The meaning of each setting.", {setting.path: setting.help for setting in SETTINGS}),
+            "SETTING_LABELS": (
+                "The name of each setting in the form.",
+                {setting.path: setting.label for setting in SETTINGS},
+            ),
+            "SETTING_GROUPS": (
+                "The heading above each setting.",
+                {setting.path: setting.group for setting in SETTINGS},
+            ),
             "SETTING_KEYS": (
                 "The key in a run file, where it differs.",
-                {each.path: each.key for each in SETTINGS if each.key != each.path},
+                {setting.path: setting.key for setting in SETTINGS if setting.key != setting.path},
             ),
             "DEFAULT_CLIP_NORM": ("The largest norm of an update in a protected run without one.", DEFAULT_CLIP_NORM),
             "LABELLERS_OF": (
                 "The only sources of labels with which a setting has an effect.",
-                {each.path: each.labellers for each in SETTINGS if each.labellers},
+                {setting.path: setting.labellers for setting in SETTINGS if setting.labellers},
             ),
         },
     ),
@@ -191,11 +197,11 @@ MODULES = {
         constants={
             "MEASURES": (
                 "The measures by their fields in a score.",
-                {key: {name: getattr(each, name) for name in _MEASURE_FIELDS} for key, each in MEASURES.items()},
+                {key: {name: getattr(setting, name) for name in _MEASURE_FIELDS} for key, setting in MEASURES.items()},
             ),
             "R2": ("Replaces the accuracy for a quantity.", {name: getattr(R2, name) for name in _MEASURE_FIELDS}),
             "CLASSIFIER_TRAITS": ("What a task type has, unless it is in `TRAITS`.", vars(TaskTraits())),
-            "TRAITS": ("What the other task types have.", {name: vars(each) for name, each in TRAITS.items()}),
+            "TRAITS": ("What the other task types have.", {name: vars(setting) for name, setting in TRAITS.items()}),
         },
     ),
     "results": Module(

@@ -243,7 +243,7 @@ def augmentation() -> str:
     seed = TASK.seed
     copies = 2
     made = augment(image, np.array([0]), copies=copies, seed=seed, spec=AUGMENTATION)[0, 1:]
-    shown = "\n".join(f"copy {at}: {json.dumps(copy[..., 0].tolist())}" for at, copy in enumerate(made, 1))
+    shown = "\n".join(f"copy {number}: {json.dumps(copy[..., 0].tolist())}" for number, copy in enumerate(made, 1))
     mixed = mix(np.array([1], np.uint32))[0]
     return (
         f"`mix(1) = {mixed}`. The image `{json.dumps(image[0, ..., 0].tolist())}` (4 by 4, one channel) at index 0,\n"

@@ -184,7 +184,9 @@ class Writer:
         for name, home in self._homes.items():
             if name in words and home != self._name:
                 sources.setdefault(f"./{home}", []).append(name)
-        return (_wrapped(f"import {{ {', '.join(names)} }} from '{at}';") for at, names in sources.items() if names)
+        return (
+            _wrapped(f"import {{ {', '.join(names)} }} from '{source}';") for source, names in sources.items() if names
+        )
 
 
 def _class_in(schema: Schema) -> str:

@@ -49,12 +49,12 @@ class Visits:
             sizes["model" if path.startswith("cnn/") else "engine" if path.endswith(".wasm") else "JavaScript"] += size
         return {
             **{f"{part}, kB": size / 1000 for part, size in sizes.items()},
-            "first step, s": median(each.times[0] for each in self.plain) / 1000,
-            f"first step at {MBIT_S} Mbit/s, s": median(each.times[0] for each in self.slow) / 1000,
-            SPEED: median(each.speed for each in self.plain),
-            SPEED_ISOLATED: median(each.speed for each in self.isolated),
-            "longest block, ms (0: below 50)": median(max(each.blocks, default=0) for each in self.plain),
-            "longest block, isolated, ms": median(max(each.blocks, default=0) for each in self.isolated),
+            "first step, s": median(measured.times[0] for measured in self.plain) / 1000,
+            f"first step at {MBIT_S} Mbit/s, s": median(measured.times[0] for measured in self.slow) / 1000,
+            SPEED: median(measured.speed for measured in self.plain),
+            SPEED_ISOLATED: median(measured.speed for measured in self.isolated),
+            "longest block, ms (0: below 50)": median(max(measured.blocks, default=0) for measured in self.plain),
+            "longest block, isolated, ms": median(max(measured.blocks, default=0) for measured in self.isolated),
             ACCURACY: self.whole.accuracy or 0,
             LOSS_ERROR: reference.loss_error(self.whole.losses),
         }
@@ -65,8 +65,8 @@ class Visits:
             yield f"{len(self.whole.losses)} steps instead of {len(reference.losses)}"
         if abs((self.whole.accuracy or 0) - reference.accuracy) > ACCURACY_TOLERANCE:
             yield f"the accuracy is {self.whole.accuracy}, and PyTorch's is {reference.accuracy:.3f}"
-        for each in (self.whole, *self.plain, *self.isolated):
-            if not (error := reference.loss_error(each.losses)) <= LOSS_TOLERANCE:
+        for measured in (self.whole, *self.plain, *self.isolated):
+            if not (error := reference.loss_error(measured.losses)) <= LOSS_TOLERANCE:
                 yield f"a loss differs from PyTorch's by {error:.2g}"
 
 
@@ -122,8 +122,8 @@ def main() -> None:
     details = {
         name: {
             "downloads": visits.whole.downloads,
-            SPEED: [each.speed for each in visits.plain],
-            SPEED_ISOLATED: [each.speed for each in visits.isolated],
+            SPEED: [measured.speed for measured in visits.plain],
+            SPEED_ISOLATED: [measured.speed for measured in visits.isolated],
         }
         for name, visits in results.items()
     }

@@ -76,7 +76,10 @@ def prepare(public: Path, epochs: int) -> Reference:
 def _initial_weights(artifacts: Path) -> dict[str, NDArray[np.float32]]:
     manifest = load_manifest(artifacts)
     flat = np.fromfile(artifact_paths(manifest, artifacts)["trainable"], np.float32)
-    return {each.name: flat[each.offset :][: math.prod(each.shape)].reshape(each.shape) for each in manifest.trainable}
+    return {
+        tensor.name: flat[tensor.offset :][: math.prod(tensor.shape)].reshape(tensor.shape)
+        for tensor in manifest.trainable
+    }
 
 
 def _channels_last(weight: NDArray[np.float32]) -> NDArray[np.float32]:

@@ -70,7 +70,7 @@ def _simulation(settings: dict[str, Any], cluster: str | None, *, together: bool
 
     options = SimulationOptions(2, together=together, predictions=False, watch=watch, cluster=cluster)
     log = simulate("bench", run.config, run.sources, options).bus.log
-    rounds = rounds_of((it.time, it.event.data) for it in log.without_envelopes())
+    rounds = rounds_of((stored.time, stored.event.data) for stored in log.without_envelopes())
     print(f"  {cluster or 'here'}: the first round took {rounds.seconds[0]:.1f} s", flush=True)
     return Result(fmean(rounds.seconds[1:]), [*marks][-1], [*marks.values()], rounds.accuracies[-1])
 
@@ -84,16 +84,16 @@ def _race(name: str, work: Callable[[str | None], Result], tasks: int, goal: str
         with dask_cluster() as (address, _):
             there.append(work(address))
     here.append(work(None))
-    assert len({it.digest for it in here + there}) == 1, "the models differ"
+    assert len({timing.digest for timing in here + there}) == 1, "the models differ"
     marks = there[-1].marks
-    seconds = fmean(it.seconds for it in there)
+    seconds = fmean(timing.seconds for timing in there)
     wall, cpu, size = (
         (last - first) / (len(marks) - 1) / tasks for first, last in zip(marks[0], marks[-1], strict=True)
     )
     report(
         f"cluster_{name}",
         ours=seconds,
-        reference=fmean(it.seconds for it in here),
+        reference=fmean(timing.seconds for timing in here),
         unit="s",
         goal=goal,
         digest=here[0].digest,

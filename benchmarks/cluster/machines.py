@@ -70,9 +70,9 @@ def machine(command: Sequence[str], core: int | None = None, *, sees_data: bool 
             os.write(process.stdin.fileno(), b"\n")
             yield address
         finally:
-            for each in (process, *psutil.Process(process.pid).children(recursive=True)):
+            for member in (process, *psutil.Process(process.pid).children(recursive=True)):
                 with contextlib.suppress(psutil.NoSuchProcess):
-                    each.kill()
+                    member.kill()
 
 
 @contextlib.contextmanager

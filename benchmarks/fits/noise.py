@@ -120,15 +120,15 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("tables", nargs="*", help="default: the known ones in the folder")
     parser.add_argument("--seeds", type=int, default=5)
-    given = parser.parse_args()
-    known = [name for name in tables.LABELS if (given.folder / name).is_dir()]
-    if not known or {*given.tables} - {*known}:
-        parser.error(f"the known tables in {given.folder} are: {', '.join(known) or 'none'}")
+    arguments = parser.parse_args()
+    known = [name for name in tables.LABELS if (arguments.folder / name).is_dir()]
+    if not known or {*arguments.tables} - {*known}:
+        parser.error(f"the known tables in {arguments.folder} are: {', '.join(known) or 'none'}")
     # Each site would log its notes on the data.
     logging.disable(logging.WARNING)
     results: dict[str, dict[str, float]] = {}
-    for name in given.tables or known:
-        scores = compare(given.folder / name, tables.LABELS[name], given.seeds)
+    for name in arguments.tables or known:
+        scores = compare(arguments.folder / name, tables.LABELS[name], arguments.seeds)
         if not results:
             print("|", " | ".join(["table", *scores]), "|")
         results[name] = scores

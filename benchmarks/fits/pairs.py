@@ -87,7 +87,9 @@ def try_pairs(folder: Path, label: str, schema: Path) -> dict[str, float]:
     study = study_of(dataset.table, dataset.scaling)
     trainings, held_outs = zip(*(read_site(file, dataset) for file in files.values()), strict=True)
     encoded = [Rows.joined(trainings), Rows.joined(held_outs), *trainings]
-    training, held_out, *sites = (FitRows.of_encoded(study, it.in_own_units(dataset), it.labels) for it in encoded)
+    training, held_out, *sites = (
+        FitRows.of_encoded(study, split_rows.in_own_units(dataset), split_rows.labels) for split_rows in encoded
+    )
 
     of_training, plain = probabilities_from(training, training, held_out)
     parts = parts_of(training, training)
@@ -114,12 +116,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
     parser.add_argument("tables", nargs="*", default=["hmeq", "fraud", "taiwan", "fetal"])
-    given = parser.parse_args()
+    arguments = parser.parse_args()
     logging.disable(logging.WARNING)
     results = {}
-    for name in given.tables:
+    for name in arguments.tables:
         with tempfile.TemporaryDirectory() as work:
-            results[name] = try_pairs(given.folder / name, LABELS[name], Path(work) / "schema.json")
+            results[name] = try_pairs(arguments.folder / name, LABELS[name], Path(work) / "schema.json")
         print(name, {key: round(value, 3) for key, value in results[name].items()}, flush=True)
     write("fit_pairs", results)
 

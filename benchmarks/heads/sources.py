@@ -44,7 +44,7 @@ class Source(NamedTuple):
         random = np.random.default_rng(0)
         labels = sorted({example.label for example in examples})
         drawn = set(random.permutation(labels)[: self.classes])
-        return [examples[at] for at in random.permutation(len(examples)) if examples[at].label in drawn]
+        return [examples[index] for index in random.permutation(len(examples)) if examples[index].label in drawn]
 
 
 def _rows(file: Path) -> list[list[str]]:

@@ -25,13 +25,13 @@ def main() -> None:
     parser.add_argument("--phones", type=int, default=30)
     parser.add_argument("--model", type=Path, default=default_folder())
     parser.add_argument("-o", "--out", type=Path, default=Path("benchmarks/out/lesson"), help="folder for screenshots")
-    given = parser.parse_args()
+    arguments = parser.parse_args()
 
     async def photograph(name: str, page: Page) -> None:
         print(name, flush=True)
-        await page.screenshot(path=given.out / f"{name}.png", animations="disabled")
+        await page.screenshot(path=arguments.out / f"{name}.png", animations="disabled")
 
-    outcome = asyncio.run(give_lesson(given.model, given.things, camera, given.phones, photograph))
+    outcome = asyncio.run(give_lesson(arguments.model, arguments.things, camera, arguments.phones, photograph))
     print("right answers:", ", ".join(f"{phase} {score:.0%}" for phase, score in outcome.scores.items()))
     print("seconds of the honest rounds:", ", ".join(f"{seconds:.1f}" for seconds in outcome.round_s))
 

@@ -116,7 +116,7 @@ class School:
         """Add the most test photos that a lesson takes. Each is from another phone outside the class."""
         await self.press("Test photos")
         for thing in self.things:
-            photos = [photo for at in range(MAX_PHOTOS) for photo in await self.files(thing, 1, STRANGER + at)]
+            photos = [photo for index in range(MAX_PHOTOS) for photo in await self.files(thing, 1, STRANGER + index)]
             await self.teacher.get_by_label(f"Add: {thing}").set_input_files(photos)
             await shown(self.teacher.get_by_label(f"Remove photo {MAX_PHOTOS} of {thing}"))
         await self.press("Close")

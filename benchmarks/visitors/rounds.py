@@ -131,4 +131,7 @@ class Crowd(Driver):
 
 def in_groups(examples: Labelled, size: int) -> list[Labelled]:
     """Give each visitor so many of the examples."""
-    return [(examples[0][at : at + size], examples[1][at : at + size]) for at in range(0, len(examples[1]), size)]
+    return [
+        (examples[0][first : first + size], examples[1][first : first + size])
+        for first in range(0, len(examples[1]), size)
+    ]

@@ -109,8 +109,10 @@ async def teach_in_tabs(
             page = HTMLResponse(PAGE.format(gateway=system.connection.gateway_url, token=token))
             turns = asyncio.Semaphore(PLACES)
             async with serving(page, listener, stop=asyncio.Event()):
-                named = [(file, classes[at]) for file, at in answers]
-                await asyncio.gather(*(visit(browser, origin, named[at::tabs], turns, shots) for at in range(tabs)))
+                named = [(file, classes[tab_index]) for file, tab_index in answers]
+                await asyncio.gather(
+                    *(visit(browser, origin, named[tab_index::tabs], turns, shots) for tab_index in range(tabs))
+                )
             closed = len(await events_so_far(bus, "birds", RoundClosed))
             while len(await events_so_far(bus, "birds", ModelPublished)) < closed:  # noqa: ASYNC110
                 await asyncio.sleep(0.5)
