@@ -1,7 +1,7 @@
 /** Checks the addresses that a page gives to the package. */
 import { FedbusError } from './errors';
 
-/** Return whether an address has a scheme or is a path. A browser would take a bare host name for a path of this site. */
+/** Return whether an address has a scheme or is a path. A browser would take a bare host name for a relative path. */
 export const isFullAddress = (address: string | URL): boolean => /^((http|ws)s?:\/\/|[./])/i.test(String(address));
 
 /** Return the absolute form of an address. Throws FedbusError if it is none, or if the browser would block it. */

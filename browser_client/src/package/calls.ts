@@ -1,44 +1,48 @@
-/** Calls the methods of an object in the package's worker, with progress and cancellation. */
-import type { About, Examples, Labels, Row } from './api';
+/**
+ * Calls the methods of the `LocalModel` in a worker, for `Model` and `Client`. Calls run one at a time, so messages need
+ * no ids: the worker answers each call with any number of events, and then with a result or an error.
+ */
+import type { About } from './api';
 import { watchPolicy } from './content_policy';
 import { makeWorker, workerMissing } from './env';
 import { FedbusError } from './errors';
 import type { LocalModel } from './worker/local_model';
-import type { EventName, Labelled, Reply, SentExample, ToWorker } from './worker/messages';
+import type { EventName, Reply, ToWorker } from './worker/messages';
 
 type Method = keyof LocalModel;
 type Request<M extends Method> = Parameters<LocalModel[M]>[0];
+type Result<M extends Method> = Awaited<ReturnType<LocalModel[M]>>;
 /** Callbacks by the name of the event, and the signal that ends the call. */
 type Listeners = Readonly<Partial<Record<EventName, (value: never) => void> & { signal: AbortSignal }>>;
+
+/** Firefox reports a blocked worker as an error first, and then as a violation of the policy, which says more. */
+const WAIT_FOR_VIOLATION_MS = 50;
 
 export class WorkerCalls {
   /** The latest description of the loaded model. */
   about!: About;
   readonly #worker = makeWorker('model');
   readonly #closed = new AbortController();
+  /** Receives the replies to the running call. */
   #onReply: (reply: Reply) => void = () => undefined;
+  /** Resolves when all calls so far have ended. */
   #queue: Promise<unknown> = Promise.resolve();
 
   /** `urls` are those from which the worker loads. */
   constructor(urls: readonly string[]) {
+    const onBlocked = (message: string): void => this.close(new FedbusError('content_policy', message));
     let hasLoaded = false;
     this.#worker.onmessage = ({ data }: MessageEvent<Reply>) => {
       hasLoaded = true;
-      if (data.type === 'blocked') this.close(new FedbusError('content_policy', data.message));
+      if (data.type === 'blocked') onBlocked(data.message);
       else if (data.type === 'about') this.about = data.about;
       else this.#onReply(data);
     };
     this.#worker.onerror = ({ message }) => {
       const error = hasLoaded ? new FedbusError('closed', `the worker stopped: ${message}`) : workerMissing();
-      // Firefox reports a blocked worker as an error first, and then as a violation.
-      setTimeout(() => this.close(error), 50);
+      setTimeout(() => this.close(error), WAIT_FOR_VIOLATION_MS);
     };
-    watchPolicy(
-      document,
-      urls,
-      (message) => this.close(new FedbusError('content_policy', message)),
-      this.#closed.signal,
-    );
+    watchPolicy(document, urls, onBlocked, this.#closed.signal);
   }
 
   /** Call a method after all earlier calls have ended. The worker checks the names in `options`. */
@@ -46,50 +50,70 @@ export class WorkerCalls {
     method: M,
     request: Request<M> | Promise<Request<M>>,
     options: Listeners = {},
-  ): Promise<Awaited<ReturnType<LocalModel[M]>>> {
+  ): Promise<Result<M>> {
     const earlier = this.#queue;
     const ended = new AbortController();
-    const post = (message: ToWorker): void => this.#worker.postMessage(message);
-    const result = new Promise((resolve, reject) => {
+    const result = this.#run(method, request, earlier, options, ended).finally(() => ended.abort());
+    this.#queue = Promise.allSettled([earlier, result]).then(() => undefined);
+    return result as Promise<Result<M>>;
+  }
+
+  /** Send a request after the `earlier` calls, and return the result. The page can interrupt at any time. */
+  #run(
+    method: Method,
+    request: unknown,
+    earlier: Promise<unknown>,
+    options: Listeners,
+    ended: AbortController,
+  ): Promise<unknown> {
+    return new Promise((resolve, reject) => {
       let isRunning = false;
-      let stop: { readonly reason: unknown } | undefined;
+      let interruption: { readonly reason: unknown } | undefined;
+
       // The worker stops at its next step. The call ends only then, so that the weights are final when it rejects.
       // A worker that is still loading is closed instead.
       const interrupt = (reason: unknown): void => {
-        stop ??= { reason };
-        if (isRunning && method !== 'load') post({ type: 'interrupt' });
+        interruption ??= { reason };
+        if (isRunning && method !== 'load') this.#post({ type: 'interrupt' });
         else reject(reason);
       };
-      const onAbort = (signal: AbortSignal | undefined, handle: (reason: unknown) => void): void => {
-        signal?.addEventListener('abort', () => handle(signal.reason), ended);
-        if (signal?.aborted) handle(signal.reason);
-      };
-      onAbort(this.#closed.signal, reject);
-      onAbort(options.signal, interrupt);
-      Promise.all([request, earlier]).then(([request]) => {
-        if (stop) return;
-        isRunning = true;
-        this.#onReply = (reply) => {
-          if (reply.type === 'event') {
-            try {
-              if (!stop) options[reply.name]?.(reply.value as never);
-            } catch (error) {
-              interrupt(error);
-            }
-          } else if (stop) reject(stop.reason);
-          else if (reply.type === 'result') resolve(reply.value);
-          else if (reply.type === 'error') reject(new FedbusError(reply.code, reply.message, reply.hint));
-        };
+
+      const onEvent = (name: EventName, value: unknown): void => {
         try {
-          post({ type: 'call', method, request, options: typeof options === 'object' && Object.keys(options) });
+          if (!interruption) options[name]?.(value as never);
+        } catch (error) {
+          interrupt(error);
+        }
+      };
+
+      const onReply = (reply: Reply): void => {
+        if (reply.type === 'event') onEvent(reply.name, reply.value);
+        else if (interruption) reject(interruption.reason);
+        else if (reply.type === 'result') resolve(reply.value);
+        else if (reply.type === 'error') reject(new FedbusError(reply.code, reply.message, reply.hint));
+      };
+
+      const send = (request: unknown): void => {
+        if (interruption) return;
+        isRunning = true;
+        this.#onReply = onReply;
+        try {
+          const optionNames = typeof options === 'object' && Object.keys(options);
+          this.#post({ type: 'call', method, request, options: optionNames });
         } catch (error) {
           const hint = 'Give images, arrays or strings. An image of another site needs `crossorigin`.';
           reject(new FedbusError('examples', (error as Error).message, hint));
         }
-      }, reject);
-    }).finally(() => ended.abort());
-    this.#queue = Promise.allSettled([earlier, result]).then(() => undefined);
-    return result as Promise<Awaited<ReturnType<LocalModel[M]>>>;
+      };
+
+      onAbort(this.#closed.signal, reject, ended);
+      onAbort(options.signal, interrupt, ended);
+      Promise.all([request, earlier]).then(([prepared]) => send(prepared), reject);
+    });
+  }
+
+  #post(message: ToWorker): void {
+    this.#worker.postMessage(message);
   }
 
   /** End the worker. Unfinished and later calls reject with `reason`. */
@@ -99,32 +123,8 @@ export class WorkerCalls {
   }
 }
 
-/** Return an array with the items of a list. Throws FedbusError if the value is not a list. */
-function listOf<T>(values: Iterable<T> | ArrayLike<T>, what: 'examples' | 'labels'): T[] {
-  if (typeof values === 'object' && values !== null && (Symbol.iterator in values || 'length' in values)) {
-    return Array.from(values);
-  }
-  throw new FedbusError(what, `the ${what} are not a list`, 'Put a single one into an array, too.');
-}
-
-/** Return examples in a form that the worker can receive. Vectors and elements are copied as they are now. */
-export async function sendable(examples: Examples): Promise<SentExample[]> {
-  const copies = listOf(examples, 'examples').map(async (example, index) => {
-    // A copy also replaces the proxies of Vue and others, which a worker cannot receive.
-    if (Array.isArray(example) || ArrayBuffer.isView(example)) return (example as number[]).slice();
-    if (Object.prototype.toString.call(example) === '[object Object]') return { ...(example as Row) };
-    if (!(example instanceof EventTarget)) return example as SentExample;
-    try {
-      if (example instanceof HTMLImageElement && !example.complete) await example.decode();
-      return await createImageBitmap(example);
-    } catch {
-      const hint = 'Wait until it has loaded. An SVG file needs `width` and `height`.';
-      throw new FedbusError('examples', `example ${index} shows no image`, hint);
-    }
-  });
-  return Promise.all(copies);
-}
-
-export async function labelled(examples: Examples, labels: Labels): Promise<Labelled> {
-  return { labels: listOf(labels, 'labels'), examples: await sendable(examples) };
+/** Call `handle` when a signal aborts, or now if it has. Stop listening when `ended` aborts. */
+function onAbort(signal: AbortSignal | undefined, handle: (reason: unknown) => void, ended: AbortController): void {
+  signal?.addEventListener('abort', () => handle(signal.reason), ended);
+  if (signal?.aborted) handle(signal.reason);
 }

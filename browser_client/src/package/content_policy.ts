@@ -13,13 +13,16 @@ export function watchPolicy(
   const listener = (event: Event): void => {
     const { disposition, effectiveDirective, blockedURI } = event as SecurityPolicyViolationEvent;
     const blocked = blockedURI.replace(/^ws/, 'http');
-    // Browsers may report only the origin. Files of another origin need blobs as workers.
-    const isNeeded = (url: string): boolean =>
-      blocked === 'blob'
-        ? url.endsWith('.wasm') && !url.startsWith(`${origin}/`)
-        : blocked.startsWith(url) || url.startsWith(`${blocked}/`);
+    const isNeeded = (url: string): boolean => {
+      // Files of another origin need blobs as workers.
+      if (blocked === 'blob') return url.endsWith('.wasm') && !url.startsWith(`${origin}/`);
+      // Browsers may report only the origin.
+      return blocked.startsWith(url) || url.startsWith(`${blocked}/`);
+    };
+    // The package compiles WebAssembly only in workers, which have no document.
     const isOurs = blocked === 'wasm-eval' ? !('document' in scope) : urls.some(isNeeded);
-    if (disposition !== 'enforce' || !isOurs || !/^(worker|script|connect)-src/.test(effectiveDirective)) return;
+    if (disposition !== 'enforce' || !isOurs) return;
+    if (!/^(worker|script|connect)-src/.test(effectiveDirective)) return;
     onBlocked(`the page's Content-Security-Policy blocks ${blockedURI} (${effectiveDirective})`);
   };
   scope.addEventListener('securitypolicyviolation', listener, signal && { signal });

@@ -1,4 +1,4 @@
-/** What this page has loaded for predictions, and what its clients need not load again. */
+/** Records what `Model.shared` has loaded in this page, so that a `Client` of the same run can use it too. */
 import type { WorkerCalls } from './calls';
 import type { RunSource } from './worker/messages';
 

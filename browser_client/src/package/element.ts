@@ -19,6 +19,7 @@ const Base: typeof HTMLElement = globalThis.HTMLElement ?? Object;
 export class FedbusClientElement extends Base {
   static readonly observedAttributes = ATTRIBUTES;
   readonly #root = this.attachShadow({ mode: 'open' });
+  /** The current view: the settings that it was opened with, as JSON, and the controller that ends it. */
   #shown: { readonly key: string; readonly end: AbortController } | null = null;
   #state: ClientState | ModelState | null = null;
   #words: Words | string | undefined;
@@ -69,6 +70,7 @@ export class FedbusClientElement extends Base {
     return [child, this.getAttribute('words'), property].flatMap((json) => json || []);
   }
 
+  /** Replace the view if a setting has changed, and remove it if the element has left the page. */
   #update(): void {
     const words = this.#wordSources();
     const settings = [...ATTRIBUTES.map((name) => this.getAttribute(name)), ...words];
@@ -78,7 +80,10 @@ export class FedbusClientElement extends Base {
     this.#shown = { key, end: new AbortController() };
     this.#state = null;
     if (key === '') return this.#root.replaceChildren();
-    const { signal } = this.#shown.end;
+    this.#openView(words, this.#shown.end.signal);
+  }
+
+  #openView(words: readonly string[], signal: AbortSignal): void {
     const language = this.closest<HTMLElement>('[lang]')?.lang || document.documentElement.lang || 'en';
     const wording = wordingOf(words, language);
     const box = h('div', 'box', { lang: wording.language, tabIndex: -1 });

@@ -1,4 +1,4 @@
-/** Finds the package's files, and starts its worker from any origin. */
+/** Starts the package's workers, wherever its files are served from: the website, a bundler's folder or a gateway. */
 import { threadCounts } from '../tab/settings';
 import type { EngineSettings } from '../training/trainer';
 import type { Device, Env } from './api';
@@ -27,8 +27,12 @@ function fileUrls(): Readonly<Record<string, string>> {
       import.meta.url,
     ),
   };
-  const folder = env.files && new URL(String(env.files).replace(/\/*$/, '/'), document.baseURI);
-  return Object.fromEntries(Object.entries(bundled).map(([name, url]) => [name, folder ? folder + name : url.href]));
+  const urls = Object.entries(bundled).map(([name, url]) => {
+    if (!env.files) return [name, url.href];
+    const folder = new URL(String(env.files).replace(/\/*$/, '/'), document.baseURI);
+    return [name, folder + name];
+  });
+  return Object.fromEntries(urls);
 }
 
 /**
@@ -51,6 +55,7 @@ export function engineSettings(
   return { engine: ENGINES[device], wasmFolder: '', renamed: fileUrls(), threads, ...cache };
 }
 
+/** For the worker's URL at another origin, the URL of a blob that imports it. */
 const importers = new Map<string, string>();
 
 /** Start the package's worker. A page may not start one from another origin, but a worker may import it from there. */
@@ -60,7 +65,8 @@ export function makeWorker(name: 'model' | 'trainer' | 'ticker'): Worker {
     // Chromium would not report a policy that blocks a static import here. Early messages wait for the dynamic one.
     const code =
       `let p=import(${JSON.stringify(url)});p.catch(()=>reportError('it did not load'));` +
-      `onmessage=({data})=>p.then(()=>dispatchEvent(new MessageEvent('message',{data})),()=>{})`;
+      `onmessage=({data})=>p.then(` +
+      `()=>dispatchEvent(new MessageEvent('message',{data})),()=>{})`;
     importers.set(url, URL.createObjectURL(new Blob([code], { type: 'text/javascript' })));
   }
   return new Worker(importers.get(url) ?? url, { type: 'module', name });

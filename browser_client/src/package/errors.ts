@@ -37,7 +37,9 @@ export class FedbusError extends Error {
     message: string,
     readonly hint: string = HINTS[code] ?? RETRY_HINT,
   ) {
-    const sentence = message.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/[^.]$/, '$&.');
+    // Only a plain word gets a capital letter. An address or the name of a file does not.
+    const capitalised = message.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase());
+    const sentence = capitalised.replace(/[^.]$/, '$&.');
     // The console shows the stack, which begins with this text.
     super(`${sentence} ${hint} [${code}]`);
     this.message = sentence;

@@ -1,4 +1,7 @@
-/** A model that predicts and trains in this page. It comes from files, or from a run. */
+/**
+ * The public class `Model`, which predicts and trains in this page. It only passes calls to worker/local_model.ts. A model
+ * comes from files, or is "shared": the newest model of a run at a gateway.
+ */
 import type { SharedModel } from '../schemas/generated/gateway';
 import { reachableUrl } from './address';
 import type {
@@ -14,11 +17,12 @@ import type {
   PredictOptions,
   SharedOptions,
 } from './api';
-import { labelled, sendable, WorkerCalls } from './calls';
+import { WorkerCalls } from './calls';
 import { downloadedArtifacts, readyWorkers } from './downloaded';
 import { engineSettings } from './env';
 import { FedbusError } from './errors';
-import { Gateway, onlyRun } from './offer';
+import { Gateway, onlyRun } from './gateway';
+import { labelled, sendable } from './sendable';
 import type { Source } from './worker/messages';
 
 /** A model that `fedbus artifacts build` has written. It runs in a worker, and its calls wait for each other. */
@@ -54,9 +58,12 @@ export class Model {
 
   static async #open(settings: ReturnType<typeof engineSettings>, sent: Source, options: LoadOptions): Promise<Model> {
     const { classes } = options;
-    const calls = new WorkerCalls([...Object.values(settings.renamed!), ...(typeof sent === 'string' ? [sent] : [])]);
+    const modelUrls = typeof sent === 'string' ? [sent] : [];
+    const calls = new WorkerCalls([...Object.values(settings.renamed!), ...modelUrls]);
     try {
-      await calls.call('load', { source: sent, classes: classes?.slice?.() ?? classes, settings }, options);
+      // A worker cannot receive the proxy of an array. It refuses what is no array, so that is sent unchanged.
+      const copiedClasses = classes?.slice?.() ?? classes;
+      await calls.call('load', { source: sent, classes: copiedClasses, settings }, options);
       return new Model(calls);
     } catch (error) {
       calls.close();
@@ -126,10 +133,20 @@ const isAddress = (value: unknown): value is string | URL => typeof value === 's
 
 function sourceOf(source: string | URL | Blob | Iterable<File>): Source {
   if (isAddress(source)) return reachableUrl(source).href;
-  const files = source instanceof Blob ? [source] : [...(source?.[Symbol.iterator] ? source : [])];
+  const files = filesIn(source);
   if (files.length === 0 || !files.every((file) => file instanceof Blob)) {
     throw new FedbusError('options', 'the model is neither an address nor files');
   }
   // A worker does not receive the paths of files in every browser.
-  return files.map((file) => [file instanceof File ? file.webkitRelativePath || file.name : '', file]);
+  return files.map((file) => [pathOf(file), file]);
+}
+
+function filesIn(source: Blob | Iterable<File>): Blob[] {
+  if (source instanceof Blob) return [source];
+  return source?.[Symbol.iterator] ? [...source] : [];
+}
+
+function pathOf(file: Blob): string {
+  if (file instanceof File) return file.webkitRelativePath || file.name;
+  return '';
 }

@@ -1,21 +1,29 @@
-/** This page as a client of a gateway: asks for consent, and then trains as the dashboard does. */
+/**
+ * The public class `Client`, with which a page takes part in a gateway's runs once its visitor has agreed.
+ *
+ * A session lasts from `start` to `stop`. It begins with a survey, which asks the gateway for the token's runs, and then
+ * loads one of two scripts. In a run with visitors, a `Visitor` sends the answers that the page gives to `add`. In any
+ * other run, a `Visit` trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
+ */
 import { sleep } from '../objects/requests';
 import { NAME } from '../schemas/generated/constants';
 import type { ClientOptions, Examples, Labels, Offer, Phase, StateWith } from './api';
-import { labelled, WorkerCalls } from './calls';
 import { watchPolicy } from './content_policy';
-import { downloadedArtifacts, readyWorkers } from './downloaded';
+import { convertForRun } from './conversion';
+import { downloadedArtifacts } from './downloaded';
 import { engineSettings, fileMissing, makeWorker } from './env';
 import { FedbusError } from './errors';
+import { Gateway, onlyRun, type Survey } from './gateway';
 import { IDLE } from './idle';
-import { type Agreement, Gateway, onlyRun, type OwnKind, type RunLine, type Survey } from './offer';
+import { type Agreement, agreementFor, type OwnKind } from './offer';
+import { labelled } from './sendable';
 import type { Visit, VisitState } from './visit';
 import type { Visitor } from './visitor/visitor';
-import type { ConvertRequest } from './worker/local_model';
-import type { Converted, Labelled, RunSource } from './worker/messages';
+import type { Converted, Labelled } from './worker/messages';
 
 export type ClientState = StateWith<FedbusError>;
 
+/** The examples of `use`, converted for their run. */
 type Own = Converted & OwnKind;
 
 const OPTIONS: readonly (keyof ClientOptions)[] = ['token', 'consent', 'name', 'device', 'keepScreenOn'];
@@ -30,12 +38,14 @@ export class Client {
   #state = IDLE;
   /** Lasts from `start` to `stop` or a failure. */
   #session: AbortController | null = null;
+  /** Does the work in a run without visitors, after the consent. */
   #tab: Visit | null = null;
   /** Does the work in a run with visitors. */
   #visitor: Visitor | null = null;
   /** Counts the calls of `pause` and `stop`. An earlier `add` must not undo them. */
   #stops = 0;
   #own: Own | null = null;
+  /** Resolves when all calls of `use` and `add` so far have ended. */
   #conversions: Promise<unknown> = Promise.resolve();
   /** The latest agreement of the visitor. */
   #agreed: Agreement | null = null;
@@ -68,9 +78,12 @@ export class Client {
   start(): void {
     if (this.#session !== null) return this.#tab?.start();
     const settings = engineSettings(this.#options.device);
-    const { signal } = (this.#session = new AbortController());
+    this.#session = new AbortController();
+    const { signal } = this.#session;
     this.#set({ phase: this.#agreed === null ? 'asking' : 'connecting', error: null });
-    this.#begin(settings, signal).catch((error: unknown) => signal.aborted || this.#fail(error));
+    this.#begin(settings, signal).catch((error: unknown) => {
+      if (!signal.aborted) this.#fail(error);
+    });
   }
 
   /** Finish the current task, and take no more. */
@@ -92,17 +105,7 @@ export class Client {
    */
   async use(examples: Examples, labels: Labels): Promise<void> {
     return this.#inTurn(examples, labels, async (sent) => {
-      let own = null;
-      if (sent.examples.length > 0) {
-        const gateway = this.#gateway();
-        const [line, other] = (await gateway.survey()).open;
-        if (other !== undefined) throw new FedbusError('token', 'own examples need a token for one run');
-        if (!line?.artifacts) throw new FedbusError('no_run', 'own examples need an open run');
-        if (line.has_visitors) throw new FedbusError('options', `the run ${line.run} has visitors`, 'Call `add`.');
-        own = { ...(await this.#convert('convert', sent, line)), run: line.run };
-        // This throws if the run is too weak for own examples.
-        await gateway.agreement([line], own);
-      }
+      const own = sent.examples.length > 0 ? await this.#convertOwn(sent) : null;
       this.#replaceOwn(own);
     });
   }
@@ -117,8 +120,9 @@ export class Client {
       const survey = await this.#surveyForAnswer();
       const visitor = await this.#visitorOf(survey);
       if (survey.isOver) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
-      const { noun, each } = await this.#convert('convertEach', sent, onlyRun(survey));
-      if (!(await visitor.add(noun, each, survey.open))) return false;
+      const { noun, each } = await convertForRun('convertEach', sent, this.#gateway(), onlyRun(survey));
+      const isKept = await visitor.add(noun, each, survey.open);
+      if (!isKept) return false;
       // A client that has started before the run is waiting for tasks with the server's examples.
       if (this.#tab !== null) this.#end('idle');
       if (stops === this.#stops) this.start();
@@ -128,7 +132,10 @@ export class Client {
 
   /** Delete the kept example with this id, or all. The visitor's name and consent are deleted with the last one. */
   async forget(id?: string): Promise<void> {
-    return (this.#visitor ?? (await this.#visitorOf(await this.#gateway().survey()))).forget(id);
+    if (this.#visitor !== null) return this.#visitor.forget(id);
+    const survey = await this.#gateway().survey();
+    const visitor = await this.#visitorOf(survey);
+    return visitor.forget(id);
   }
 
   /** After the first answer, ask only for the runs. Each request delays an answer, and the visitor may leave. */
@@ -150,27 +157,21 @@ export class Client {
     return done;
   }
 
-  async #convert<M extends 'convert' | 'convertEach'>(method: M, sent: Labelled, { run, artifacts }: RunLine) {
-    const { renamed, cacheBytes } = engineSettings();
+  /** Convert the examples of `use` for the only open run. Throws FedbusError if that run must not get them. */
+  async #convertOwn(sent: Labelled): Promise<Own> {
     const gateway = this.#gateway();
-    const convertIn = (worker: WorkerCalls, source: RunSource) =>
-      worker.call(method, { ...sent, source, cacheBytes } satisfies ConvertRequest as never);
-    for (const [worker, source] of readyWorkers) {
-      const isSameModel =
-        source.url === gateway.url && source.run === run && source.artifacts.sha256 === artifacts!.sha256;
-      if (!isSameModel) continue;
-      try {
-        return await convertIn(worker, source);
-      } catch (error) {
-        if ((error as FedbusError).code !== 'closed') throw error;
-        readyWorkers.delete(worker);
-      }
-    }
-    const source = await gateway.sourceOf(run, artifacts!);
-    const calls = new WorkerCalls([source.url, ...Object.values(renamed!)]);
-    return convertIn(calls, source).finally(() => calls.close());
+    const [line, other] = (await gateway.survey()).open;
+    if (other !== undefined) throw new FedbusError('token', 'own examples need a token for one run');
+    if (!line?.artifacts) throw new FedbusError('no_run', 'own examples need an open run');
+    if (line.has_visitors) throw new FedbusError('options', `the run ${line.run} has visitors`, 'Call `add`.');
+    const converted = await convertForRun('convert', sent, gateway, line);
+    const own = { ...converted, run: line.run };
+    // This throws if the run is too weak for own examples.
+    await agreementFor(gateway, [line], own);
+    return own;
   }
 
+  /** Return the one `Visitor` of this client. The first call loads its script. */
   async #visitorOf(survey: Survey): Promise<Visitor> {
     const { run, has_visitors } = onlyRun(survey);
     if (!has_visitors) {
@@ -180,6 +181,7 @@ export class Client {
     const { Visitor } = await import('./visitor/visitor').catch(() => Promise.reject(fileMissing('client-visitor.js')));
     const owner = {
       FedbusError,
+      agreementFor,
       downloadedArtifacts,
       gateway: this.#gateway(),
       settings: { ...engineSettings(this.#options.device), makeWorker },
@@ -189,7 +191,9 @@ export class Client {
       fail: this.#fail.bind(this),
     };
     const model = await owner.gateway.model(run);
-    return (this.#visitor ??= new Visitor(owner, survey, model));
+    // Another call may have created it during the awaits.
+    this.#visitor ??= new Visitor(owner, survey, model);
+    return this.#visitor;
   }
 
   async #ask(offer: Offer): Promise<boolean> {
@@ -206,6 +210,7 @@ export class Client {
     // Until it connects, the session looks at the examples itself.
     if (this.#tab === null) return;
     if (isSameKind) return this.#tab.apply(this.#agreed!, own);
+    // Examples of another kind or run may need another consent, for which a new session asks.
     const wasRunning = this.#tab.view.running;
     this.#end('paused');
     if (wasRunning) this.start();
@@ -215,6 +220,7 @@ export class Client {
     return Gateway.at(this.#address, this.#options.token);
   }
 
+  /** Survey the gateway, ask for consent and connect. Start over if `use` replaces the examples in the meantime. */
   async #begin(settings: ReturnType<typeof engineSettings>, signal: AbortSignal): Promise<void> {
     // Return a result only while the session lasts.
     const within = async <T>(work: T): Promise<Awaited<T>> =>
@@ -225,25 +231,37 @@ export class Client {
     const block = (message: string): void => this.#fail(new FedbusError('content_policy', message));
     watchPolicy(document, [gateway.url, ...Object.values(settings.renamed!)], block, signal);
     for (;;) {
+      // 1. Find out which kind of run the token opens.
       await within(this.#conversions);
       const own = this.#own;
       const survey = await within(gateway.survey());
-      if (survey.only?.has_visitors) return (await within(this.#visitorOf(survey))).start(signal);
+      if (survey.only?.has_visitors) {
+        const visitor = await within(this.#visitorOf(survey));
+        return visitor.start(signal);
+      }
       if (survey.isOver) return this.#end('finished');
-      const agreement = await within(gateway.agreement(survey.open, own));
+
+      // 2. Get the terms. A protected run has none until its helpers have signed them.
+      const agreement = await within(agreementFor(gateway, survey.open, own));
       if (agreement === null) {
         this.#set({ phase: 'waiting' });
         await within(sleep(POLL_MS));
         continue;
       }
       if (own !== this.#own) continue;
+
+      // 3. Ask the visitor, unless they have agreed to these terms.
       if (this.#agreed === null || !covers(this.#agreed, agreement)) {
         this.#set({ phase: 'asking' });
-        if (!(await within(this.#ask(agreement.offer)))) return this.#end('declined');
+        const agrees = await within(this.#ask(agreement.offer));
+        if (!agrees) return this.#end('declined');
         this.#agreed = agreement;
       }
+
+      // 4. Load the script that trains, and connect.
       this.#set({ phase: 'connecting' });
-      const { Visit } = await within(import('./visit').catch(() => Promise.reject(fileMissing('client-run.js'))));
+      const script = import('./visit').catch(() => Promise.reject(fileMissing('client-run.js')));
+      const { Visit } = await within(script);
       // The visitor has not agreed to examples that were added in the meantime.
       if (own !== this.#own) continue;
       this.#tab = new Visit({ ...settings, makeWorker }, this.#options, gateway, survey, this.#state.updates, {
@@ -255,9 +273,12 @@ export class Client {
     }
   }
 
+  /** Take over what the `Visit` or the `Visitor` reports. */
   #show({ error: problem = this.#state.error, ...state }: Partial<VisitState>): void {
-    const found = problem && new FedbusError(problem.code, problem.message, problem.hint);
-    const error = found?.message === this.#state.error?.message ? this.#state.error : found;
+    const reported = problem && new FedbusError(problem.code, problem.message, problem.hint);
+    // The same problem must remain the same object, or each report would count as a change.
+    const isSameProblem = reported?.message === this.#state.error?.message;
+    const error = isSameProblem ? this.#state.error : reported;
     if (state.phase === 'failed') this.#fail(error);
     else this.#set({ ...state, error });
     if (state.phase === 'finished') this.#end('finished');
@@ -272,22 +293,33 @@ export class Client {
   #end(phase: Phase, error: FedbusError | null = null): void {
     this.#session?.abort();
     this.#tab?.end();
-    this.#session = this.#tab = null;
+    this.#session = null;
+    this.#tab = null;
     this.#set({ phase, error });
   }
 
   #set(changes: Partial<ClientState>): void {
-    if (Object.entries(changes).every(([key, value]) => this.#state[key as keyof ClientState] === value)) return;
+    const isSame = Object.entries(changes).every(([key, value]) => this.#state[key as keyof ClientState] === value);
+    if (isSame) return;
     this.#state = Object.freeze({ ...this.#state, ...changes });
     // A listener may call `stop`, or throw. Neither must happen in the middle of the client's own work.
-    for (const listener of this.#listeners) queueMicrotask(() => this.#listeners.has(listener) && listener());
+    for (const listener of this.#listeners) {
+      queueMicrotask(() => {
+        if (this.#listeners.has(listener)) listener();
+      });
+    }
   }
 }
 
-/** Return whether a visitor who has agreed to `given` need not be asked about `asked`. */
-function covers(given: Agreement, asked: Agreement): boolean {
-  const asText = ({ policy, own }: Agreement): string => JSON.stringify([policy, [...policy.pins], asked.own && own]);
-  return asText(given) === asText(asked);
+/** Return whether a visitor who has accepted `agreed` need not be asked about `asked`. */
+function covers(agreed: Agreement, asked: Agreement): boolean {
+  const asText = ({ policy, own }: Agreement): string => {
+    // Taking own examples away needs no consent, so they are compared only if `asked` has some.
+    const comparedOwn = asked.own && own;
+    // JSON omits the contents of a Map.
+    return JSON.stringify([policy, [...policy.pins], comparedOwn]);
+  };
+  return asText(agreed) === asText(asked);
 }
 
 /** Create a client and start it. */

@@ -1,5 +1,5 @@
 /**
- * The service worker `client-sw.js`, which a site copies or loads with `importScripts`. It asks the network first, and
+ * The service worker `client-sw.js`, which a website copies or loads with `importScripts`. It asks the network first, and
  * keeps the page, the package and the engine for offline use. Registered as `…?isolate`, it also adds the headers for
  * cross-origin isolation, which several threads need.
  */
@@ -25,7 +25,7 @@ const SIZE_HEADER = 'fedbus-bytes';
 const PAGE_PARTS = ['document', 'iframe', 'script', 'worker', 'style', 'font', 'image'];
 /** What the package fetches and does not keep itself. The other files of a model are in its own cache. */
 const FETCHED_FILES = /\.(wasm|mjs|zip)$|\/manifest\.json$/;
-/** With `credentialless`, a page can still show images of other sites. Browsers that lack it use one thread. */
+/** With `credentialless`, a page can still show images of other origins. Browsers that lack it use one thread. */
 const ISOLATION = { 'Cross-Origin-Opener-Policy': 'same-origin', 'Cross-Origin-Embedder-Policy': 'credentialless' };
 const isolates = new URLSearchParams(self.location.search).has('isolate');
 
@@ -48,7 +48,8 @@ async function networkFirst(event: WorkerEvent): Promise<Response> {
   const url = event.request.url.split('#')[0]!;
   const response = await fetch(event.request).catch(() => null);
   if (response === null || response.status >= 500) {
-    return (await caches.match(url, { cacheName: CACHE_NAME, ignoreVary: true })) ?? response ?? Response.error();
+    const cached = await caches.match(url, { cacheName: CACHE_NAME, ignoreVary: true });
+    return cached ?? response ?? Response.error();
   }
   if (response.status === 200 && !response.headers.get('cache-control')?.includes('no-store')) {
     // A full disk must not break the page.
@@ -65,7 +66,8 @@ async function keep(url: string, response: Response): Promise<void> {
   const cache = await caches.open(CACHE_NAME);
   await cache.put(new Request(url, { headers: { [SIZE_HEADER]: String(body.size) } }), new Response(body, response));
   let bytes = 0;
-  for (const [newer, key] of [...(await cache.keys())].reverse().entries()) {
+  const newestFirst = [...(await cache.keys())].reverse();
+  for (const [newer, key] of newestFirst.entries()) {
     bytes += Number(key.headers.get(SIZE_HEADER));
     if (bytes > MAX_BYTES || newer >= MAX_FILES) await cache.delete(key);
   }

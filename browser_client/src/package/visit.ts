@@ -1,8 +1,12 @@
-/** A page that trains for a gateway, from the visitor's consent to the end. The package loads it on demand. */
+/**
+ * Adapts `TabClient`, with which the dashboard trains, to a page that uses fedbus-client. A visit lasts from the consent
+ * until the client stops, and reports its progress in the package's public terms. `Client` loads it as `client-run.js`.
+ */
 import { sleep } from '../objects/requests';
 import { type GatewayMessage, TabClient, type TabOptions } from '../tab/tab_client';
 import type { ClientOptions, StateWith } from './api';
-import type { Agreement, Gateway, Survey } from './offer';
+import type { Gateway, Survey } from './gateway';
+import type { Agreement } from './offer';
 import type { Converted, Problem } from './worker/messages';
 
 /** The fields of a client's state that have a value now. The others keep theirs. */
@@ -80,8 +84,9 @@ export class Visit extends TabClient {
   /** Follow the visitor's agreement. Their own examples are used only if it mentions them. */
   apply({ policy, own: agreed }: Agreement, own: Converted | null): void {
     this.follow(policy);
-    const used = usedRounds.get(this.#gateway + agreed?.run) ?? [];
-    this.trainOn(agreed && own && { ...own, ...agreed, isPublic: true, usedRounds: used });
+    if (!agreed || !own) return this.trainOn(null);
+    const used = usedRounds.get(this.#gateway + agreed.run) ?? [];
+    this.trainOn({ ...own, ...agreed, isPublic: true, usedRounds: used });
   }
 
   override end(): void {
@@ -98,26 +103,32 @@ export class Visit extends TabClient {
     const { contents, task } = this.view.current ?? {};
     if (!contents?.own) return;
     const key = this.#gateway + task!.run;
-    usedRounds.set(key, [...new Set(usedRounds.get(key)).add(task!.round)]);
+    const rounds = new Set(usedRounds.get(key));
+    rounds.add(task!.round);
+    usedRounds.set(key, [...rounds]);
   }
 
   /** Return the URL of a needed file that its server does not have. The workers would retry it for minutes. */
   async #missingFile({ engine, renamed = {} }: Settings): Promise<string | undefined> {
     await sleep(SLOW_START_MS);
     for (const [name, url] of Object.entries(renamed)) {
-      if (this.#hasEnded || this.view.speedReason !== '') break;
-      if (name.startsWith('ort') && /webgpu|asyncify/.test(name) !== (engine === 'ort-webgpu')) continue;
+      const hasEngineStarted = this.view.speedReason !== '';
+      if (this.#hasEnded || hasEngineStarted) break;
+      const isForGpu = /webgpu|asyncify/.test(name);
+      const isOfOtherEngine = name.startsWith('ort') && isForGpu !== (engine === 'ort-webgpu');
+      if (isOfOtherEngine) continue;
       const response = await fetch(url, { method: 'HEAD' }).catch(() => null);
       // Many servers answer with their start page if a file is missing.
-      if (response?.status === 404 || (response?.ok && response.headers.get('content-type')?.includes('html')))
-        return url;
+      const isStartPage = response?.ok && response.headers.get('content-type')?.includes('html');
+      if (response?.status === 404 || isStartPage) return url;
     }
     return undefined;
   }
 
   /** Poll the list of runs, because a gateway does not tell its clients that a run is over. */
   async #awaitEndOfRun(gateway: Gateway, onOver: () => void): Promise<void> {
-    for (let delay = FIRST_POLL_MS; !this.#hasEnded;) {
+    let delay = FIRST_POLL_MS;
+    while (!this.#hasEnded) {
       const before = this.view.done;
       await sleep(delay);
       const isBusy = this.view.done > before || this.state === 'training';
@@ -135,7 +146,7 @@ export class Visit extends TabClient {
     return {
       ...(task && { run: task.run, round: task.round, share, own: contents?.own === true }),
       ...(typeof progress?.loss === 'number' && { loss: progress.loss }),
-      phase: state === 'error' ? 'failed' : state === 'idle' ? 'paused' : state,
+      phase: phaseOf(state),
       engine: view.engine,
       error: this.#problem(),
     };
@@ -144,16 +155,23 @@ export class Visit extends TabClient {
   #problem(): Problem | null {
     const { problem, ownProblem } = this.view;
     if (problem === '' && ownProblem === '') return null;
-    const [, given, message] = /^(?:([a-z_]+): )?(.*)$/s.exec(
-      problem || `examples_unused: your examples are not used, because ${ownProblem}`,
-    )!;
-    const code =
-      given ??
-      (problem.endsWith('it did not load')
-        ? 'files'
-        : problem.includes('has refused run')
-          ? 'run_refused'
-          : 'training');
+    const text = problem || `examples_unused: your examples are not used, because ${ownProblem}`;
+    // The tab reports a problem as "code: message", or as a message alone.
+    const [, statedCode, message] = /^(?:([a-z_]+): )?(.*)$/s.exec(text)!;
+    const code = statedCode ?? codeOf(problem);
     return { code, message: message!, hint: HINTS[code] };
   }
+}
+
+function phaseOf(state: TabClient['state']): VisitState['phase'] {
+  if (state === 'error') return 'failed';
+  if (state === 'idle') return 'paused';
+  return state;
+}
+
+/** Return the error code for a problem that the tab has reported without one. */
+function codeOf(problem: string): string {
+  if (problem.endsWith('it did not load')) return 'files';
+  if (problem.includes('has refused run')) return 'run_refused';
+  return 'training';
 }

@@ -1,11 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
+import { classesOf } from '../../src/package/worker/classes';
 import { Converter } from '../../src/package/worker/examples';
 import { fit } from '../../src/package/worker/fit';
 import { type FitRequest, planFit } from '../../src/package/worker/fit_plan';
 import type { Loaded } from '../../src/package/worker/load';
 import type { Call } from '../../src/package/worker/messages';
-import { checkOptionNames, classesOf } from '../../src/package/worker/options';
+import { checkOptionNames } from '../../src/package/worker/options';
 import { Scores } from '../../src/package/worker/scores';
 import { WeightFiles } from '../../src/package/worker/weights';
 import { parseManifest } from '../../src/training/manifest';

@@ -1,4 +1,7 @@
-/** Asks a visitor for consent: a few sentences, a link to the owner's policy, and the details behind a click. */
+/**
+ * The form in `<fedbus-client>` that asks a visitor for consent. It shows a few sentences, a link to the website's privacy
+ * policy, and the details behind a click.
+ */
 import type { ConsentFacts } from '../api';
 import { CONSENT_WORDS, consentOf } from '../words/consent';
 import { CORRECTING } from '../words/english';

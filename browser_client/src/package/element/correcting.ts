@@ -1,4 +1,8 @@
-/** The view for a run with visitors: the visitor asks the shared model, corrects it, and sees the next model. */
+/**
+ * The view of `<fedbus-client>` for a run with visitors: the visitor asks the run's model, corrects it, and sees the next
+ * model. A `Model` predicts, and a `Client` sends the answers. The `Front`, with the field for an example, is already on
+ * the screen when this view is loaded.
+ */
 import type { ConsentFacts, Device, Example, Progress, VisitorStatus } from '../api';
 import { Client, type ClientState, type FedbusError, Model } from '../client';
 import { CORRECTING, ERRORS, FORMS, FRONT, STATUS } from '../words/english';
@@ -8,12 +12,13 @@ import { ConsentForm } from './consent_form';
 import { button, fill, h, say } from './dom';
 import type { Front } from './front';
 import type { Host } from './host';
-import { pictureOrText, rowForm, unreadable } from './inputs';
+import { pictureOrText, unreadable } from './example_view';
 import { KeptList } from './kept_list';
-import { despiteOutage, isOutage } from './outage';
+import { despiteOutage, isOutage, restartAfterOutages } from './outage';
 import type { Preview } from './preview';
-import { asProblem, problemView, restartAfterOutages } from './problems';
+import { asProblem, problemView } from './problems';
 import { type Label, MAX_CHOICES, Question } from './question';
+import { rowForm } from './row_form';
 import { wordingFor } from './word_hints';
 
 const WORDS = { ...FRONT, ...CORRECTING, ...FORMS, ...STATUS, ...ERRORS };
@@ -83,7 +88,10 @@ class Correcting {
     if (example !== null) this.#pose(example, label);
     void this.#attempt(async () => {
       if (['idle', 'failed'].includes(this.#client.state.phase)) this.#client.start();
-      if (this.#model === null) await (this.#loading ??= this.#load());
+      if (this.#model === null) {
+        this.#loading ??= this.#load();
+        await this.#loading;
+      }
       const latest = this.#client.state.visitor?.examples.at(-1);
       if (this.#question === null && latest) this.#pose(latest.example, latest.label);
       await this.#predict();
@@ -107,6 +115,7 @@ class Correcting {
     }
   }
 
+  /** Load the model, and show the fields for its examples. */
   async #load(): Promise<void> {
     const { front } = this;
     const onOutage = (): void => front.showNotice('unavailable');
@@ -135,12 +144,14 @@ class Correcting {
     const onProgress = ({ loaded, total }: Progress): void => {
       this.front.showNotice();
       // The engine loads and starts without reporting progress.
-      fill(meter, loaded > 0 && loaded < total ? loaded / total : null);
+      const isDownloading = loaded > 0 && loaded < total;
+      fill(meter, isDownloading ? loaded / total : null);
     };
     const options = { ...this.#options, signal: this.host.signal, onProgress };
     return Model.shared(this.host.gateway!, options).finally(() => this.#download.replaceChildren());
   }
 
+  /** Put another example on the screen. That declines a consent which is still open for the previous one. */
   #pose(example: Example, label?: Label): void {
     const teacher = {
       isOpen: () => this.#client.state.visitor?.open ?? true,
@@ -172,6 +183,7 @@ class Correcting {
     }
   }
 
+  /** Give an answer to the client, and repeat that during an outage. Call `onKept` unless the visitor declines. */
   async #teach(example: Example, label: Label, onKept: () => void): Promise<void> {
     const answer = { isOffline: false };
     this.#pending.add(answer);
@@ -217,7 +229,8 @@ class Correcting {
     const { state } = this.#client;
     const { round, answers } = this.#model?.about ?? {};
     // An outage ends by itself, and the notice or the status mentions it.
-    const problem = this.#error ?? (isOutage(state.error) ? null : state.error);
+    const clientProblem = isOutage(state.error) ? null : state.error;
+    const problem = this.#error ?? clientProblem;
     const isStuck = problem !== null && (state.phase === 'failed' || this.#model === null);
     this.#card.hidden = this.#question === null || this.#model === null;
     this.#showStatus();
@@ -232,7 +245,8 @@ class Correcting {
   #showStatus(): void {
     const status = this.#currentStatus();
     const isOffline = [...this.#pending].some((answer) => answer.isOffline);
-    say(this.#status, isOffline ? this.#wording.text('offline') : status && statusText(status, this.#wording));
+    if (isOffline) say(this.#status, this.#wording.text('offline'));
+    else say(this.#status, status && statusText(status, this.#wording));
     this.#status.part.toggle('done', status?.answers === 'arrived');
   }
 
@@ -244,6 +258,7 @@ class Correcting {
     const hasAgreed = visitor.examples.length > 0 && !this.#consent.isOpen;
     if (hasAgreed && this.#pending.size > 0) return { ...status, answers: 'sending', model: null };
     const isAnswering = this.#pending.size > 0 || this.#question?.isAnswered === false;
-    return isAnswering && status.answers === 'arrived' ? { ...status, answers: null, model: null } : status;
+    if (isAnswering && status.answers === 'arrived') return { ...status, answers: null, model: null };
+    return status;
   }
 }

@@ -16,6 +16,10 @@ export function h<Tag extends keyof HTMLElementTagNameMap>(
 export const button = (text: string, onclick: () => unknown, part = ''): HTMLButtonElement =>
   h('button', `button ${part}`, { onclick }, text);
 
+/** Return a card with a name, for a group of controls. */
+export const group = (name: string, part: string): HTMLElement =>
+  h('div', `card ${part}`, { role: 'group', ariaLabel: name }, h('strong', 'name', {}, name));
+
 /** Show a text, or hide the node if there is none. Skip an unchanged text, which screen readers would repeat. */
 export function say(node: HTMLElement, text = ''): void {
   if (node.textContent !== text) node.textContent = text;

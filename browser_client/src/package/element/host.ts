@@ -1,15 +1,17 @@
-/** Declares what the element gives to a view. */
+/** Declares what `<fedbus-client>` gives to the view that it shows. The "owner" is whoever has put it on their website. */
 import type { FRONT } from '../words/english';
 import type { Wording } from '../words/wording';
 
 export interface Host<State> {
   readonly root: ShadowRoot;
+  /** The node that the view fills. */
   readonly box: HTMLElement;
   readonly wording: Wording<keyof typeof FRONT>;
   /** The attribute `gateway`, or else the gateway that has served the script. */
   readonly gateway: string | undefined;
   /** Return the value of an attribute, unless it is empty. */
   readonly attribute: (name: string) => string | undefined;
+  /** Send a new state to the page, as the event `fedbus-change`. */
   readonly report: (state: State) => void;
   /** Ends the view. */
   readonly signal: AbortSignal;

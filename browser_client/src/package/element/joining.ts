@@ -1,29 +1,37 @@
-/** The view that offers the visitor to take part in a run, and then shows the progress. */
+/**
+ * The view of `<fedbus-client>` in which a visitor lends their device to a run that trains on the server's examples. It
+ * shows the offer, and after the consent the phase and progress of a `Client`.
+ */
 import { Client, type ClientState, type Device, FedbusError, type Offer, type Phase } from '../client';
 import { CORRECTING, ERRORS, JOINING } from '../words/english';
 import { policyLink } from './consent_form';
 import { button, fill, h, say } from './dom';
 import type { Host } from './host';
-import { asProblem, problemView, restartAfterOutages } from './problems';
+import { restartAfterOutages } from './outage';
+import { asProblem, problemView } from './problems';
 import { wordingFor } from './word_hints';
 
 const WORDS = { ...CORRECTING, ...ERRORS, ...JOINING };
 type Key = keyof typeof WORDS;
-/** A sentence about the phase, and the labels of the two buttons. */
-type Keys = readonly [status: Key | null, main?: Key, stop?: Key];
+/** The keys of the sentence about the phase, and of the labels of the two buttons. What has no key is hidden. */
+interface Keys {
+  readonly status?: Key;
+  readonly main?: Key;
+  readonly stop?: Key;
+}
 
 /** Screen readers read each new status, so it stays the same from task to task. */
-const TAKING_PART: Keys = ['takingPart', 'pause', 'stop'];
+const TAKING_PART: Keys = { status: 'takingPart', main: 'pause', stop: 'stop' };
 const KEYS: Readonly<Record<Phase, Keys>> = {
-  idle: ['stopped', 'takePartAgain'],
-  asking: ['askingServer'],
-  declined: ['declined', 'showOffer'],
+  idle: { status: 'stopped', main: 'takePartAgain' },
+  asking: { status: 'askingServer' },
+  declined: { status: 'declined', main: 'showOffer' },
   connecting: TAKING_PART,
   waiting: TAKING_PART,
   training: TAKING_PART,
-  paused: ['paused', 'continue', 'stop'],
-  finished: ['finished'],
-  failed: [null, 'retry'],
+  paused: { status: 'paused', main: 'continue', stop: 'stop' },
+  finished: { status: 'finished' },
+  failed: { main: 'retry' },
 };
 
 /** Show the view. It ends and calls `onVisitors` if the run turns out to have visitors. */
@@ -48,7 +56,10 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
       ...folded(text('offerSendsTitle'), lines('offerSends', sends)),
       ...folded(text('offerRisksTitle'), lines('offerRisks', unprotected)),
     );
-    hasAgreed = await new Promise<boolean>((resolve) => ((answer = resolve), render()));
+    hasAgreed = await new Promise<boolean>((resolve) => {
+      answer = resolve;
+      render();
+    });
     answer = null;
     return hasAgreed;
   };
@@ -92,10 +103,11 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   box.replaceChildren(title, offer, status, progress, figures, problem, fallback, h('div', 'buttons', {}, main, stop));
 
   function keysFor(phase: Phase): Keys {
-    if (mistake) return [null];
-    if (answer) return [null, 'takePart', 'decline'];
-    if (phase === 'waiting' && !hasAgreed) return ['notBegun'];
-    return KEYS[isPausing && phase === 'training' ? 'paused' : phase];
+    if (mistake) return {};
+    if (answer) return { main: 'takePart', stop: 'decline' };
+    if (phase === 'waiting' && !hasAgreed) return { status: 'notBegun' };
+    if (phase === 'training' && isPausing) return KEYS.paused;
+    return KEYS[phase];
   }
 
   function render(): void {
@@ -105,32 +117,54 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
       return onVisitors();
     }
     const state: ClientState = mistake ? { ...client.state, phase: 'failed', error: mistake } : client.state;
-    const { phase, round, share, updates, error } = state;
+    const { phase, error } = state;
     const keys = keysFor(phase);
-    [status, main, stop].forEach((node, at) => say(node, keys[at] ? text(keys[at]) : ''));
+    say(status, keys.status && text(keys.status));
+    say(main, keys.main && text(keys.main));
+    say(stop, keys.stop && text(keys.stop));
     fallback.hidden = phase !== 'failed';
     offer.hidden = !answer;
-    progress.hidden = !keys[2] || !hasAgreed || !!answer;
-    fill(progress, phase === 'training' ? share || null : phase === 'connecting' ? null : 0);
+    const isTakingPart = hasAgreed && !answer && keys.stop !== undefined;
+    progress.hidden = !isTakingPart;
+    fill(progress, shareOf(state));
+    say(figures, figuresOf(state, isTakingPart));
+    if (error?.code === 'mixed_content') showProblem(error, linkTo(gateway!, token, text('ownPage')));
+    else showProblem(error);
+    report(state);
+  }
+
+  /** Return the line below the bar: what the device is doing, and how many updates it has sent. */
+  function figuresOf({ phase, round, updates }: ClientState, isTakingPart: boolean): string {
     const activities: Partial<Record<Phase, Key>> = {
       connecting: 'connecting',
       waiting: 'waitingForWork',
       training: isPausing ? 'finishing' : 'trainingRound',
     };
-    const activity = !progress.hidden && activities[phase];
-    const doing = activity && text(activity, { count: round ?? '…' });
-    const sent = updates > 0 && text('contributed', { count: updates });
-    say(figures, [doing, sent].filter(Boolean).join(' · '));
-    showProblem(error, ...(error?.code === 'mixed_content' ? [linkTo(gateway!, token, text('ownPage'))] : []));
-    report(state);
+    const activity = activities[phase];
+    const parts = [];
+    if (isTakingPart && activity) parts.push(text(activity, { count: round ?? '…' }));
+    if (updates > 0) parts.push(text('contributed', { count: updates }));
+    // The page's owner may have replaced a phrase by an empty one.
+    return parts.filter(Boolean).join(' · ');
   }
 
   const unsubscribe = client.subscribe(render);
-  signal.addEventListener('abort', () => (unsubscribe(), client.stop()));
+  signal.addEventListener('abort', () => {
+    unsubscribe();
+    client.stop();
+  });
   start();
   render();
 }
 
+/** Return the filled share of the progress bar, or null during work that has not reported any progress. */
+function shareOf({ phase, share }: ClientState): number | null {
+  if (phase === 'connecting') return null;
+  if (phase === 'training') return share || null;
+  return 0;
+}
+
+/** Return a list that opens with a click, or no node if all items are empty. */
 function folded(summary: string, items: readonly string[]): Node[] {
   const list = h('ul', '', {}, ...items.map((item) => h('li', '', {}, item)));
   return items.some(Boolean) ? [h('details', 'details', {}, h('summary', '', {}, summary), list)] : [];

@@ -1,9 +1,9 @@
-/** Lists the answers that the browser keeps, and says of each whether it has arrived. */
+/** The list in `<fedbus-client>` of the answers that a visitor's browser keeps, each with whether it has arrived. */
 import type { KeptExample } from '../api';
 import type { CORRECTING } from '../words/english';
 import type { Wording } from '../words/wording';
 import { button, h, say } from './dom';
-import { pictureOrText } from './inputs';
+import { pictureOrText } from './example_view';
 
 interface Actions {
   open(example: KeptExample): unknown;
@@ -28,32 +28,32 @@ export class KeptList {
 
   show(examples: readonly KeptExample[]): void {
     this.node.hidden = examples.length === 0;
-    const wanted = new Map(examples.map((one) => [one.id + one.label, one]));
+    const wanted = new Map(examples.map((kept) => [kept.id + kept.label, kept]));
     for (const [key, row] of this.#rows) {
       if (wanted.has(key)) continue;
       row.remove();
       this.#rows.delete(key);
     }
-    for (const [key, one] of wanted) {
-      const row = this.#rows.get(key) ?? this.#addRow(one);
+    for (const [key, kept] of wanted) {
+      const row = this.#rows.get(key) ?? this.#addRow(kept);
       this.#rows.set(key, row);
-      row.part.toggle('arrived', one.counted);
-      say(row.querySelector('small')!, this.wording.text(one.counted ? 'sent' : 'notSent'));
+      row.part.toggle('arrived', kept.counted);
+      say(row.querySelector('small')!, this.wording.text(kept.counted ? 'sent' : 'notSent'));
     }
   }
 
-  #addRow(one: KeptExample): HTMLElement {
+  #addRow(kept: KeptExample): HTMLElement {
     const { wording, actions } = this;
-    const answer = wording.name(one.label);
+    const answer = wording.name(kept.label);
     const caption = h('span', 'caption', {}, h('strong', '', {}, answer), h('small', ''));
     const opener = h(
       'button',
       'opener',
-      { title: wording.text('askAgain'), onclick: () => actions.open(one) },
+      { title: wording.text('askAgain'), onclick: () => actions.open(kept) },
       caption,
     );
-    void pictureOrText(one.example, wording).then((node) => node && opener.prepend(node));
-    const remover = button(wording.text('delete'), () => actions.forget(one.id), 'quiet');
+    void pictureOrText(kept.example, wording).then((node) => node && opener.prepend(node));
+    const remover = button(wording.text('delete'), () => actions.forget(kept.id), 'quiet');
     remover.ariaLabel = wording.text('deleteOne', { answer });
     const row = h('div', 'example', {}, opener, remover);
     this.#list.prepend(row);

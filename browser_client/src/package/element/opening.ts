@@ -1,4 +1,8 @@
-/** Chooses the element's view, and loads it. In a run with visitors, that waits until somebody uses the element. */
+/**
+ * Opens the view of `<fedbus-client>` that fits its attributes: `teaching` for a model of the page's own, `correcting` for
+ * a run with visitors, and `joining` for any other run. The views are a second script. In a run with visitors, only the
+ * small `Front` is shown at first, and that script loads when somebody uses it.
+ */
 import { gatewayBase } from '../../tab/settings';
 import { isFullAddress, reachableUrl } from '../address';
 import type { Example } from '../api';
@@ -52,8 +56,11 @@ async function openRun(host: AnyHost): Promise<void> {
 
 async function openForVisitors(host: AnyHost, front: Front, gateway: string, preview: Preview): Promise<void> {
   let example: Example | null = null;
-  const used = new Promise((resolve) => {
-    front.onUse = (given) => resolve((example = given));
+  const used = new Promise<void>((resolve) => {
+    front.onUse = (latest) => {
+      example = latest;
+      resolve();
+    };
   });
   front.showField(preview.input);
   host.box.hidden = false;

@@ -1,4 +1,5 @@
-/** Tries again while the server is down. */
+/** Repeats the requests of `<fedbus-client>` while the gateway is down, with growing pauses. */
+import type { Client } from '../client';
 
 /** Milliseconds between two attempts. They double up to the limit. */
 const FIRST_PAUSE_MS = 1_000;
@@ -29,4 +30,19 @@ export async function despiteOutage<T>(
     await pauseAfter(failures);
     signal.throwIfAborted();
   }
+}
+
+/** Start a client again whenever it has failed because the server is down. */
+export function restartAfterOutages(client: Client, signal: AbortSignal): void {
+  const isDown = (): boolean => client.state.phase === 'failed' && isOutage(client.state.error);
+  let failures = 0;
+  let isPausing = false;
+  client.subscribe(async () => {
+    if (isPausing || !isDown()) return;
+    isPausing = true;
+    await pauseAfter(failures);
+    failures += 1;
+    isPausing = false;
+    if (isDown() && !signal.aborted) client.start();
+  });
 }

@@ -6,7 +6,7 @@ import { inStore, resultOf } from '../../objects/database';
 import { authorizedFetch } from '../../objects/requests';
 import type { About } from '../api';
 import { FedbusError } from '../errors';
-import type { RunLine } from '../offer';
+import type { RunLine } from '../gateway';
 import { onlyOf } from '../only_run';
 import type { Ledger } from '../visitor/kept';
 
@@ -37,6 +37,7 @@ async function read<T>(url: string, token = ''): Promise<T | null> {
   return response.ok ? response.json().catch(() => null) : null;
 }
 
+/** Return the error for a gateway that does not answer. The browser may be denying access to the local network. */
 async function silenceOf(url: string): Promise<FedbusError> {
   const name = 'local-network-access' as PermissionName;
   const permission = await navigator.permissions?.query({ name }).catch(() => null);
@@ -55,7 +56,8 @@ export async function isAccepted(gateway: string): Promise<boolean> {
 export async function previewOf(gateway: string, token?: string, device?: string): Promise<Preview | null> {
   // Whatever answers at a wrong address does not get the token.
   if (!(await isAccepted(gateway))) return null;
-  const line = onlyOf((await read<RunLine[]>(`${gateway}runs`, token)) ?? []);
+  const lines = await read<RunLine[]>(`${gateway}runs`, token);
+  const line = onlyOf(lines ?? []);
   if (!line?.has_visitors) return null;
   const [preview, hasAnswers, usesGpu] = await Promise.all([
     read<RunPreview>(`${gateway}runs/${line.run}/preview`, token).catch(() => null),

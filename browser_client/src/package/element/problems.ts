@@ -1,9 +1,8 @@
 /** Shows visitors what an error means for them. What the page's owner can do about it goes to the console. */
-import { type Client, FedbusError } from '../client';
+import { FedbusError } from '../client';
 import { ERRORS, FRONT } from '../words/english';
 import { h } from './dom';
 import { type Host, tellOwner } from './host';
-import { isOutage, pauseAfter } from './outage';
 import { wordingFor } from './word_hints';
 
 const WORDS = { ...FRONT, ...ERRORS };
@@ -51,19 +50,4 @@ export function problemView(host: Host<never>): [HTMLElement, (error: FedbusErro
     tellOwner(`${message} ${hint} [${code}]`);
   };
   return [node, show];
-}
-
-/** Start a client again whenever it has failed because the server is down. */
-export function restartAfterOutages(client: Client, signal: AbortSignal): void {
-  const isDown = (): boolean => client.state.phase === 'failed' && isOutage(client.state.error);
-  let failures = 0;
-  let isPausing = false;
-  client.subscribe(async () => {
-    if (isPausing || !isDown()) return;
-    isPausing = true;
-    await pauseAfter(failures);
-    failures += 1;
-    isPausing = false;
-    if (isDown() && !signal.aborted) client.start();
-  });
 }

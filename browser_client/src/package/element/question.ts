@@ -1,4 +1,7 @@
-/** One example on the screen: what the model says about it, and the visitor's own answer. */
+/**
+ * One example in the view for a run with visitors (correcting.ts). It has three nodes: `subject` shows the example,
+ * `result` what the model says, and `step` the controls with which the visitor confirms or corrects that.
+ */
 import type { About, Example, Prediction } from '../api';
 import type { CORRECTING, FORMS } from '../words/english';
 import type { Wording } from '../words/wording';
@@ -119,7 +122,10 @@ export class Question {
     if (this.#first!.about.classes.length <= MAX_CHOICES) return [title, choices];
     const placeholder = text('search', { count: this.#first!.about.classes.length });
     const field = h('input', 'field', { type: 'search', placeholder, ariaLabel: placeholder });
-    field.oninput = () => offer(field.value.trim() ? this.#search(field.value.trim()) : likely);
+    field.oninput = () => {
+      const word = field.value.trim();
+      offer(word ? this.#search(word) : likely);
+    };
     return [title, field, choices];
   }
 

@@ -1,4 +1,4 @@
-/** Shows what a model says about an example, and how sure it is. */
+/** Shows a model's prediction in `<fedbus-client>`, worded by how sure the model is. */
 import type { About, Prediction } from '../api';
 import type { CORRECTING } from '../words/english';
 import type { Wording } from '../words/wording';
@@ -48,7 +48,8 @@ export function verdict(
   const best = predictions[0]!;
   const answer = answerOf(best, wording);
   const doubt = doubtAbout(best, about);
-  const lead = doubt ?? (before === undefined ? 'says' : 'saysNow');
+  const plainLead = before === undefined ? 'says' : 'saysNow';
+  const lead = doubt ?? plainLead;
   const nodes: Node[] = [
     h('small', doubt ? 'doubt' : '', {}, wording.text(lead)),
     h('strong', doubt ? 'answer guess' : 'answer', {}, answer),
@@ -57,7 +58,7 @@ export function verdict(
     nodes.push(h('small', '', {}, wording.text('saidBefore', { answer: before })));
   }
   if (best.value === undefined) {
-    const bars = predictions.slice(0, SHOWN_CLASSES).map((one) => bar(one, false, wording));
+    const bars = predictions.slice(0, SHOWN_CLASSES).map((prediction) => bar(prediction, false, wording));
     nodes.push(h('div', 'predictions', {}, ...bars));
   }
   return nodes;

@@ -14,8 +14,9 @@ const placeholdersOf = (phrase: Words[string] = ''): string[] => JSON.stringify(
 export function checkPlaceholders(own: Words): void {
   const english: Record<string, Phrase> = Object.assign({}, ...Object.values(ENGLISH));
   for (const [key, phrase] of Object.entries(english)) {
-    const known = [...placeholdersOf(phrase), ...(key in CONSENT_WORDS ? CONSENT_PLACEHOLDERS : [])];
-    const unknown = placeholdersOf(own[key]).find((placeholder) => !known.includes(placeholder));
+    const filled = placeholdersOf(phrase);
+    if (key in CONSENT_WORDS) filled.push(...CONSENT_PLACEHOLDERS);
+    const unknown = placeholdersOf(own[key]).find((placeholder) => !filled.includes(placeholder));
     if (unknown) tellOwner(`"${key}" has no placeholder ${unknown}. In English it is ${JSON.stringify(phrase)}.`);
   }
 }

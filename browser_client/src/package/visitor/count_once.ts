@@ -1,5 +1,9 @@
 /**
- * The rule of runs with class sums: each answer is sent at once, and counts once.
+ * The `Rule` of runs with class sums: each answer of a visitor is sent at once, and counts once.
+ *
+ * In such a run, an update contains the sum of the examples' features for each class, so an answer that counted twice
+ * would weigh double for ever. A round's receipt lists the updates that it has counted. An update is "unsettled" until
+ * the browser has seen that receipt. The ledger is the browser's stored record of its answers (kept.ts).
  *
  * Within a round, an update has all open answers and replaces the visitor's earlier one. So sending again is always safe.
  * An answer goes into another round only after the first one's receipt shows that it has not counted there. For that,
@@ -28,8 +32,10 @@ export class CountOnce implements Rule {
     const round = newestRound(ledger, polled);
     const sent = this.#replaceable(ledger, round.round);
     const last = sent.at(-1);
-    const hasNews = this.batch(ledger, round).some((entry) => !last?.isAccepted || !has(last, entry));
-    if (hasNews && sent.length < UPDATES_PER_EXAMPLE * round.max_examples) return 'now';
+    const isInLastUpdate = (entry: Entry): boolean => last?.isAccepted === true && has(last, entry);
+    const hasNews = !this.batch(ledger, round).every(isInLastUpdate);
+    const mayReplaceAgain = sent.length < UPDATES_PER_EXAMPLE * round.max_examples;
+    if (hasNews && mayReplaceAgain) return 'now';
     const isWaiting = (entry: Entry): boolean =>
       this.arrivedIn(ledger, entry) === null && !this.isFinished(ledger, entry);
     return ledger.entries.some(isWaiting) ? 'later' : 'none';
@@ -84,7 +90,7 @@ export class CountOnce implements Rule {
 
   isFinished(ledger: Ledger, entry: Entry): boolean {
     if (entry.inModel?.[entry.index] !== undefined) return true;
-    // A released page has asked for consent to training only. The next answer asks again.
+    // A consent that an earlier version has stored covers training only. The next answer asks again.
     if (!ledger.agreement.offer.facts?.hasClassSums) return true;
     // With false receipts, a server could otherwise get an answer into any number of masked sums, and compare them.
     return entry.rounds.length >= VISITOR_ROUNDS && updatesWith(ledger, entry).length === 0;
@@ -107,7 +113,7 @@ const has = (update: Unsettled, entry: Entry): boolean => update.answers.some((a
 const updatesWith = (ledger: Ledger, entry: Entry): Unsettled[] =>
   unsettled(ledger).filter((update) => has(update, entry));
 
-/** The visitor may have had a place in a round that no poll has shown yet. */
+/** Return the latest round that is known. The visitor may have had a place in one that no poll has shown yet. */
 function newestRound(ledger: Ledger, polled: Round): Round {
   const rounds = unsettled(ledger).map(({ round }) => round);
   return { ...polled, round: Math.max(polled.round, ...rounds) };

@@ -1,4 +1,9 @@
-/** Takes a visitor's examples to the gateway, one place at a time. It owns the engine and the connection. */
+/**
+ * Takes a visitor's examples to the gateway, one place at a time. A place is one of the tasks of a round.
+ *
+ * `Visitor` tells the courier when to ask for one. The courier then goes from `resting` or `warm` through `asking`,
+ * `computing` and `uploading` back to `resting`. It owns a `Visit`, which contains the engine and the connection.
+ */
 import type { ActiveTask } from '../../gateway/client';
 import type { Ref } from '../../schemas/generated/protocol';
 import type { GatewayMessage } from '../../tab/tab_client';
@@ -168,7 +173,8 @@ export class Courier {
     const hasTask = current !== null || uploads.length > 0;
     if (this.load !== null && !hasTask) this.#return(isAccepted);
     // A problem stays on display until an update gets through.
-    this.sender.onState(error || isAccepted ? { ...progress, error } : progress);
+    if (error || isAccepted) this.sender.onState({ ...progress, error });
+    else this.sender.onState(progress);
   }
 
   #return(isAccepted: boolean): void {

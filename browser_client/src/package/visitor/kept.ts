@@ -1,10 +1,17 @@
-/** Keeps a visitor's examples for one run in IndexedDB, whose transactions take turns across tabs. */
+/**
+ * Keeps a visitor's examples for one run in IndexedDB, whose transactions take turns across tabs.
+ *
+ * One record, the ledger, contains the consent and an entry for each example: its label, and the rounds that it was sent
+ * in. The content of each example has a record of its own, under the key `[key of the ledger, id]`.
+ */
 import { inStore, resultOf } from '../../objects/database';
 import type { Agreement } from '../offer';
 import type { Keepable } from '../worker/messages';
 
 const DATABASE = 'fedbus-visitor';
+const STORE = 'kept';
 
+/** What the ledger notes about one example. */
 export interface Entry extends Omit<Keepable, 'content'> {
   /** The rounds for which an update with this example was sent. The gateway's acknowledgement can get lost. */
   rounds: readonly number[];
@@ -40,6 +47,7 @@ export interface Ledger {
   /** The only tab that trains: the one that the visitor has used last. */
   tab: string;
   entries: Entry[];
+  /** The number of examples that a model has predicted, and how many of them it got wrong. */
   judged: number;
   corrected: number;
   /** The oldest first. */
@@ -53,10 +61,21 @@ export const isSameAnswer = (first: Answer, second: Answer): boolean =>
 export const entriesOf = ({ entries }: Ledger, answers: readonly Answer[]): Entry[] =>
   entries.filter((entry) => answers.some((answer) => isSameAnswer(answer, entry)));
 
+/** Takes the stored ledger, and returns the one to store. Null stands for no ledger. */
+type LedgerChange = (ledger: Ledger | null) => Ledger | null;
+type Contents = Map<string, Keepable['content']>;
+
+interface Outcome {
+  readonly ledger: Ledger | null;
+  readonly contents: Contents;
+  readonly isChanged: boolean;
+}
+
+/** This tab's copy of what is stored, as of its latest `change`. */
 export class Kept {
   ledger: Ledger | null = null;
   /** The examples by their id. They have records of their own, because the ledger changes in every round. */
-  contents = new Map<string, Keepable['content']>();
+  contents: Contents = new Map();
   /** False while the browser refuses storage. The examples then last until the page closes. */
   #hasStorage = false;
   readonly #otherTabs: BroadcastChannel | undefined;
@@ -78,29 +97,49 @@ export class Kept {
   }
 
   /** Read what other tabs have stored, and store the ledger that `edit` returns. `added` are its new examples. */
-  async change(edit: (ledger: Ledger | null) => Ledger | null, added: readonly Keepable[] = []): Promise<void> {
-    const known = new Map([...this.contents, ...added.map(({ id, content }) => [id, content] as const)]);
-    let isChanged = false;
-    const apply = async (store?: IDBObjectStore): Promise<Pick<Kept, 'ledger' | 'contents'>> => {
-      const before = store ? await resultOf<Ledger | undefined>(store.get(this.key)) : this.ledger;
-      // A page that was opened during an earlier run must not delete the examples of the present one.
-      if (before && before.runStart > this.runStart) return { ledger: null, contents: new Map() };
-      const stored = new Set(before?.entries.map(({ id }) => id));
-      const asText = JSON.stringify(before ?? null);
-      const ledger = edit(before?.runStart === this.runStart ? before : null);
-      isChanged = JSON.stringify(ledger) !== asText;
-      const contents: Kept['contents'] = new Map();
-      for (const { id } of ledger?.entries ?? []) {
-        contents.set(id, known.get(id) ?? (await resultOf(store!.get([this.key, id]))));
-        if (!stored.delete(id)) store?.put(contents.get(id), [this.key, id]);
-      }
-      for (const id of stored) store?.delete([this.key, id]);
-      if (ledger) store?.put(ledger, this.key);
-      else store?.delete(this.key);
-      return { ledger, contents };
-    };
-    const result = inStore(DATABASE, 'kept', (store) => ((this.#hasStorage = true), apply(store)));
-    Object.assign(this, await result.catch((error) => (this.#hasStorage ? Promise.reject(error) : apply())));
-    if (isChanged) this.#otherTabs?.postMessage(null);
+  async change(edit: LedgerChange, added: readonly Keepable[] = []): Promise<void> {
+    const inMemory = new Map(this.contents);
+    for (const { id, content } of added) inMemory.set(id, content);
+    let outcome: Outcome;
+    try {
+      outcome = await inStore(DATABASE, STORE, (store) => {
+        this.#hasStorage = true;
+        return this.#apply(edit, inMemory, store);
+      });
+    } catch (error) {
+      if (this.#hasStorage) throw error;
+      outcome = await this.#apply(edit, inMemory);
+    }
+    this.ledger = outcome.ledger;
+    this.contents = outcome.contents;
+    if (outcome.isChanged) this.#otherTabs?.postMessage(null);
+  }
+
+  /** Edit the ledger in the transaction of `store`, or without a store only in memory. */
+  async #apply(edit: LedgerChange, inMemory: Contents, store?: IDBObjectStore): Promise<Outcome> {
+    const before = store ? await resultOf<Ledger | undefined>(store.get(this.key)) : this.ledger;
+    // A page that was opened during an earlier run must not delete the examples of the present one.
+    if (before && before.runStart > this.runStart) return { ledger: null, contents: new Map(), isChanged: false };
+
+    // `edit` may change the ledger in place, so these two are taken first.
+    const idsBefore = new Set(before?.entries.map(({ id }) => id));
+    const jsonBefore = JSON.stringify(before ?? null);
+    const isOfThisRun = before?.runStart === this.runStart;
+    const ledger = edit(isOfThisRun ? before : null);
+    const isChanged = JSON.stringify(ledger) !== jsonBefore;
+
+    const contents: Contents = new Map();
+    for (const { id } of ledger?.entries ?? []) {
+      // An example that is not in memory was stored by another tab, or on an earlier visit.
+      const content = inMemory.get(id) ?? (await resultOf(store!.get([this.key, id])));
+      contents.set(id, content);
+      if (!idsBefore.has(id)) store?.put(content, [this.key, id]);
+    }
+    for (const id of idsBefore) {
+      if (!contents.has(id)) store?.delete([this.key, id]);
+    }
+    if (ledger) store?.put(ledger, this.key);
+    else store?.delete(this.key);
+    return { ledger, contents, isChanged };
   }
 }

@@ -1,4 +1,7 @@
-/** The changes to a visitor's ledger that are the same under every rule. */
+/**
+ * Edits the ledger, the browser's stored record of a visitor's examples (kept.ts), in the ways that every kind of run
+ * needs. `Visitor` calls these functions within a transaction, and they change the ledger in place.
+ */
 import type { Keepable } from '../worker/messages';
 import { type Entry, isSameAnswer, type Ledger } from './kept';
 
@@ -28,6 +31,6 @@ export function noteUse(ledger: Ledger, batch: readonly Entry[], round: number, 
     if (entry.wasWrong !== null) continue;
     entry.wasWrong = predictions[at] !== entry.index;
     ledger.judged += 1;
-    ledger.corrected += Number(entry.wasWrong);
+    if (entry.wasWrong) ledger.corrected += 1;
   }
 }

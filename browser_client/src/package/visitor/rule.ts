@@ -1,4 +1,9 @@
-/** The interface of the rules that decide which of a visitor's examples an update has, and when it is sent. */
+/**
+ * The interface of the rules that decide when each of a visitor's examples is sent: `CountOnce` and `TrainRepeatedly`.
+ *
+ * A rule works on the ledger, the browser's stored record with an entry for each example (kept.ts). To send an update,
+ * the visitor needs a place, which is one of the tasks of a round.
+ */
 import type { Places, SharedModel } from '../../schemas/generated/gateway';
 import type { Answer, Entry, Ledger } from './kept';
 

@@ -1,4 +1,7 @@
-/** Describes what has become of a visitor's answers, for the page. */
+/**
+ * Describes what has become of a visitor's answers, as the page reads it in `client.state.visitor`. api.ts explains the
+ * values. `model.places` counts the visitors that the current round needs and has, and is null if no round will follow.
+ */
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { KeptExample, VisitorState, VisitorStatus } from '../api';
 import type { Entry, Kept, Ledger } from './kept';
@@ -16,10 +19,11 @@ export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: A
   const underway = entries.filter((_, at) => rounds[at] === null);
   const answers = entries.length > 0 ? fateOf(underway, ledger!, rule, model, activity) : null;
   const missing = places ? Math.max(0, places.count - places.taken) : 0;
+  const isDoneForThisRound = answers === 'arrived' || answers === 'nextRound';
   const status: VisitorStatus = {
     answers,
     arrived: entries.length - underway.length,
-    model: answers === 'arrived' || answers === 'nextRound' ? nextModel(rounds, model, missing) : null,
+    model: isDoneForThisRound ? nextModel(rounds, model, missing) : null,
     missing,
     end: endOf(rule, model),
   };
@@ -33,6 +37,7 @@ export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: A
   };
 }
 
+/** Return the status of the visitor's answers, of which those in `underway` have not arrived. */
 function fateOf(
   underway: readonly Entry[],
   ledger: Ledger,
@@ -44,10 +49,11 @@ function fateOf(
   if (activity === 'sending') return activity;
   const areGivenUp = underway.every((entry) => rule.isFinished(ledger, entry));
   if (places === null || rule.isSpent || areGivenUp) return 'lost';
-  return activity === 'queued' && rule.isFull(ledger, places) ? 'nextRound' : activity;
+  if (activity === 'queued' && rule.isFull(ledger, places)) return 'nextRound';
+  return activity;
 }
 
-/** `rounds` are those in which the answers have arrived. */
+/** Return the status of the model that follows the answers. `rounds` are those in which they have arrived. */
 function nextModel(rounds: readonly (number | null)[], model: SharedModel, missing: number): VisitorStatus['model'] {
   if (rounds.every((round) => round !== null && round <= model.round)) return 'here';
   if (model.places === null) return null;

@@ -1,4 +1,7 @@
-/** The rule of runs that train: a visitor sends one update in a round, and trains each example in up to three. */
+/**
+ * The `Rule` of runs in which visitors train by gradient steps: a visitor sends one update in a round, and uses each
+ * example in up to three rounds. A protected run also limits the rounds of one browser, to bound its loss of privacy.
+ */
 import { type Claim, decideClaim, usedRounds } from '../../privacy/own_rounds';
 import type { Terms } from '../../privacy/policy';
 import { VISITOR_ROUNDS } from '../../schemas/generated/constants';
@@ -15,6 +18,7 @@ export class TrainRepeatedly implements Rule {
   constructor(private terms: Terms | null) {}
 
   get isSpent(): boolean {
+    // No round has the number 0, so this asks about a round that the browser has not used.
     return this.#claim(0) === 'spent';
   }
 
@@ -33,7 +37,7 @@ export class TrainRepeatedly implements Rule {
   batch(ledger: Ledger, { max_examples }: Round): Entry[] {
     return ledger.entries
       .filter((entry) => this.maySend(ledger, entry))
-      .sort((a, b) => a.rounds.length - b.rounds.length)
+      .sort((first, second) => first.rounds.length - second.rounds.length)
       .slice(0, max_examples);
   }
 

@@ -1,6 +1,12 @@
 /**
- * A page in a run with visitors: keeps the visitor's examples, and follows the rounds. After each change, the run's
- * `Rule` decides whether the `Courier` asks for a place.
+ * Steers a page in a run with visitors, in which the people who use a website teach its model with their own answers.
+ * `Client` loads this module as `client-visitor.js`. An answer is an example with a label, and takes these steps:
+ *
+ * 1. `add` asks for consent, unless its state is `given` (consent_state.ts).
+ * 2. The answer goes into the ledger, the record in IndexedDB that all tabs of the browser share (kept.ts).
+ * 3. After each change of the ledger and each poll of the run, the run's `Rule` decides whether the visitor needs a place.
+ *    A place is one of the tasks of a round, for which visitors queue at the gateway.
+ * 4. The `Courier` asks for the place, computes an update, and uploads it once `#record` has noted it in the ledger.
  */
 import { sleep } from '../../objects/requests';
 import { offerOf, readStatement } from '../../privacy/offer';
@@ -8,9 +14,11 @@ import type { SharedModel } from '../../schemas/generated/gateway';
 import { joinShards } from '../../training/safetensors';
 import type { ClientOptions, Offer, Phase, VisitorState } from '../api';
 import type { FedbusError } from '../errors';
-import type { Agreement, Gateway, RunLine, Survey } from '../offer';
+import type { Gateway, RunLine, Survey } from '../gateway';
+import type { Agreement, agreementFor } from '../offer';
 import { secretName, type Settings, Visit, type VisitListeners, type VisitState } from '../visit';
 import type { Keepable } from '../worker/messages';
+import { consentState } from './consent_state';
 import { CountOnce } from './count_once';
 import { Courier, type Identity, type Load } from './courier';
 import { entriesOf, Kept, type Ledger } from './kept';
@@ -27,10 +35,11 @@ const POLL_MS = 2_000;
 /** After so many polls without a change, only one in so many is sent. */
 const QUIET_POLLS = 5;
 
-/** The client for which a visitor works. */
+/** The `Client` that has created the `Visitor`. It reaches the page through `ask`, `show` and `fail`. */
 interface Owner {
-  /** An import of client.js would never end in a bundled page that awaits `add` at its top level. */
+  /** Passed in like the next two, because importing client.js would hang a bundled page with a top-level `await add`. */
   readonly FedbusError: typeof FedbusError;
+  readonly agreementFor: typeof agreementFor;
   readonly downloadedArtifacts: ReadonlySet<string>;
   readonly gateway: Gateway;
   readonly settings: Settings;
@@ -50,13 +59,15 @@ const isEqual = (first: unknown, second: unknown): boolean => JSON.stringify(fir
 
 export class Visitor {
   readonly #tabId = secretName();
-  /** The browser's name at the gateway, unless it has one. */
+  /** The browser's name at the gateway, if the ledger does not contain one yet. */
   readonly #newName = secretName();
   readonly #run: RunLine;
   readonly #kept: Kept;
   readonly #rule: Rule;
   readonly #courier: Courier;
+  /** Aborted while the client is not running. Examples can then be added and deleted, but nothing is uploaded. */
   #session = AbortSignal.abort();
+  /** The number of polling intervals since the ledger or the run has changed. */
   #quietPolls = 0;
   #hasPollFailed = false;
   #lastChange: Promise<unknown> = Promise.resolve();
@@ -87,7 +98,7 @@ export class Visitor {
   async start(signal: AbortSignal): Promise<void> {
     this.#session = signal;
     signal.addEventListener('abort', () => this.#stop());
-    this.#kept.watch(() => void this.#note(), signal);
+    this.#kept.watch(() => void this.#editOrStop(), signal);
     const onAttention = (): void => {
       if (!document.hidden) void this.#takeOver();
     };
@@ -106,10 +117,13 @@ export class Visitor {
    * gateway's open runs now.
    */
   async add(noun: string, examples: readonly Keepable[], open: readonly RunLine[]): Promise<boolean> {
-    const [agreement] = await Promise.all([this.#agreement(noun, open), this.#edit()]);
-    const hasAgreed = this.#kept.contents.size > 0 && isEqual(agreement, this.#kept.ledger?.agreement);
+    const [agreement] = await Promise.all([this.#agreement(noun, open), this.#reread()]);
+    const consent = consentState(this.#kept, agreement);
     const polled = this.#poll();
-    if (!hasAgreed && !(await this.#askForConsent(agreement))) return false;
+    if (consent !== 'given') {
+      const agrees = await this.#askForConsent(agreement);
+      if (!agrees) return false;
+    }
     // Only a full browser waits for the poll, which may show that some examples can go.
     if (this.#kept.contents.size + examples.length > MAX_KEPT) await polled;
     await this.#store((before) => this.#withExamples(before, agreement, examples), examples);
@@ -129,19 +143,20 @@ export class Visitor {
     this.#show();
   }
 
-  // The ledger
+  // The consent
 
+  /** Return what the visitor has to agree to. Throws FedbusError if the run takes no answers now. */
   async #agreement(noun: string, open: readonly RunLine[]): Promise<Agreement> {
-    const { gateway, FedbusError } = this.owner;
+    const { gateway, agreementFor, FedbusError } = this.owner;
     const { run, started_at } = this.#run;
-    const line = open.find((each) => each.run === run && each.started_at === started_at);
+    const line = open.find((line) => line.run === run && line.started_at === started_at);
     if (line === undefined) throw new FedbusError('no_run', `the run ${run} is over`);
-    const asked = await gateway.agreement([line], { run, noun });
+    const asked = await agreementFor(gateway, [line], { run, noun });
     if (asked === null) throw new FedbusError('no_run', `the run ${run} waits for its helpers`);
     return { ...asked, offer: offerFor(asked, this.#rule.sendsClassSums) };
   }
 
-  /** Opening the model takes most of the time of a first answer, so it happens while the visitor reads. */
+  /** Return whether the visitor agrees. The model opens while they read, because that is the slowest step. */
   async #askForConsent(agreement: Agreement): Promise<boolean> {
     const { artifacts } = this.model;
     const { lingerMs } = this.#rule;
@@ -154,6 +169,9 @@ export class Visitor {
     return agrees;
   }
 
+  // The ledger
+
+  /** Return the ledger with the new examples and their consent. Throws FedbusError if there is no room for them. */
   #withExamples(before: Ledger | null, agreement: Agreement, examples: readonly Keepable[]): Ledger {
     const empty = { runStart: this.#run.started_at, name: this.#newName, entries: [], judged: 0, corrected: 0 };
     const ledger: Ledger = { ...(before ?? empty), agreement, tab: this.#tabId };
@@ -169,14 +187,19 @@ export class Visitor {
 
   /** Make this the only tab of the browser that sends. */
   #takeOver(): Promise<void> {
-    return this.#note((ledger) => {
+    return this.#editOrStop((ledger) => {
       ledger.tab = this.#tabId;
     });
   }
 
-  /** Edit the ledger on behalf of no caller. So a failure stops the client. */
-  #note(edit?: Edit): Promise<void> {
+  /** Edit the ledger where no caller could handle a failure. A failure therefore stops the client. */
+  #editOrStop(edit?: Edit): Promise<void> {
     return this.#edit(edit).catch(this.owner.fail);
+  }
+
+  /** Read what other tabs have stored. */
+  #reread(): Promise<void> {
+    return this.#edit();
   }
 
   /** Read the ledger again, and edit it if there is one. */
@@ -218,12 +241,13 @@ export class Visitor {
     return this.#quietPolls < QUIET_POLLS || this.#quietPolls % QUIET_POLLS === 0;
   }
 
+  /** Fetch the state of the run, and note what has become of earlier updates. A failure is shown as an outage. */
   async #poll(): Promise<void> {
     try {
       const model = await this.owner.gateway.model(this.#run.run);
       const { ledger } = this.#kept;
       const edits = ledger ? await this.#rule.review(ledger, model) : [];
-      for (const edit of edits) await this.#note(edit);
+      for (const edit of edits) await this.#editOrStop(edit);
       if (!isEqual(model, this.model)) this.#quietPolls = 0;
       this.model = model;
       this.#hasPollFailed = false;
@@ -245,14 +269,25 @@ export class Visitor {
     const courier = this.#courier;
     const { ledger } = this.#kept;
     const isInCharge = ledger?.tab === this.#tabId && ledger.entries.length > 0 && !this.#session.aborted;
-    const mustClose = isInCharge ? isOutdated(courier.load, ledger) : !courier.isWarm;
-    if (mustClose) courier.close();
-    if (isInCharge && courier.load === null) {
-      const need = this.#need;
-      if (need === 'now') courier.ask(ledger);
-      else courier.rest(need === 'later' ? Infinity : this.#rule.lingerMs);
+    if (isInCharge) {
+      if (isOutdated(courier.load, ledger)) courier.close();
+      if (courier.load === null) this.#askOrRest(ledger);
+    } else if (!courier.isWarm) {
+      // A warm courier has never connected. It only keeps the model open while the visitor reads the consent.
+      courier.close();
     }
     this.#show();
+  }
+
+  #askOrRest(ledger: Ledger): void {
+    switch (this.#need) {
+      case 'now':
+        return this.#courier.ask(ledger);
+      case 'later':
+        return this.#courier.rest(Infinity);
+      case 'none':
+        return this.#courier.rest(this.#rule.lingerMs);
+    }
   }
 
   // One place
@@ -267,6 +302,7 @@ export class Visitor {
     return tab;
   }
 
+  /** Return the examples for a place in this round, or null if there is nothing to send any more. */
   #load(round: number): Load | null {
     const { ledger, contents } = this.#kept;
     const { places } = this.model;
@@ -288,7 +324,7 @@ export class Visitor {
   /** Check and note an update in one transaction, so that no other tab can send its examples in between. */
   async #record(update: Update, load: Load, predictions: readonly number[]): Promise<boolean> {
     let isAllowed = false;
-    await this.#note((ledger) => {
+    await this.#editOrStop((ledger) => {
       if (ledger.tab !== this.#tabId || isOutdated(load, ledger)) return;
       isAllowed = entriesOf(ledger, load.entries).every((entry) => this.#rule.maySend(ledger, entry, update.round));
       if (!isAllowed) return;
@@ -302,7 +338,7 @@ export class Visitor {
   async #onReturn(accepted: Update | null): Promise<void> {
     // The number of missing visitors must not include this one, so nothing is shown before the poll.
     this.#awaitedPolls += 1;
-    const noted = this.#note((ledger) => {
+    const noted = this.#editOrStop((ledger) => {
       if (accepted) this.#rule.noteAccepted(ledger, accepted);
     });
     await Promise.all([noted, this.#poll()]);
@@ -330,7 +366,9 @@ export class Visitor {
 
   #show(): void {
     const state = describe(this.#kept, this.#rule, this.model, this.#activity);
-    if (this.#awaitedPolls > 0 && state.status.model !== null) return;
+    const isModelStatusStale = this.#awaitedPolls > 0 && state.status.model !== null;
+    if (isModelStatusStale) return;
+    // The client compares by identity, so an equal state must remain the same object.
     if (!isEqual(state, this.#shown)) this.#shown = state;
     const visitor = this.#shown;
     this.owner.show(this.#session.aborted ? { visitor } : { visitor, phase: this.#phase });

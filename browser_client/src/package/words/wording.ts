@@ -40,11 +40,11 @@ export class Wording<Key extends string> {
   }
 
   #form(key: Key, count: number): string {
-    const own = this.own[key] as Phrase | undefined;
-    if (own === undefined) this.onEnglish?.(key);
-    const phrase = own ?? this.english[key];
+    const ownPhrase = this.own[key] as Phrase | undefined;
+    if (ownPhrase === undefined) this.onEnglish?.(key);
+    const phrase = ownPhrase ?? this.english[key];
     if (typeof phrase === 'string') return phrase;
-    const rules = new Intl.PluralRules(own ? this.language : 'en');
+    const rules = new Intl.PluralRules(ownPhrase ? this.language : 'en');
     return phrase[rules.select(count)] ?? phrase.other;
   }
 }

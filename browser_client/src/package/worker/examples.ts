@@ -1,14 +1,16 @@
-/** Checks the examples and labels that a page gives, and converts them into a shard for a model. */
+/**
+ * Converts the examples and labels that a page gives into what a model trains on, and refuses those that do not fit.
+ * Examples become a shard: a safetensors file in the format in which a gateway serves the examples of a task.
+ */
 import { CheckError } from '../../schemas/checks';
-import type { Manifest, QuantitySpec } from '../../schemas/generated/manifest';
+import type { Manifest } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
 import { targetOf, toImages } from '../../training/image_files';
 import { inputShape, sizeOf } from '../../training/manifest';
 import { writeImages, writeTokens, writeVectors } from '../../training/safetensors';
 import { nearest } from '../../training/selection';
-import { drawShrunk } from '../../training/shrink';
-import type { About } from '../api';
-import type { Keepable, Labelled, SentExample } from './messages';
+import type { Labelled, SentExample } from './messages';
+import { continuesTexts, inputOf, quantityOf } from './model_traits';
 import { InputError } from './problems';
 import { isRow, type Table } from './rows';
 import { type Text, Texts } from './texts';
@@ -17,13 +19,11 @@ import { type Text, Texts } from './texts';
 const MAX_EXAMPLES = 1_000_000;
 /** 1 GiB of converted examples in one call: 7,000 images of 224 × 224 pixels, or 350,000 of 32 × 32. */
 const MAX_BYTES = 2 ** 30;
+/** An error message quotes at most so many characters of a label, and so many classes. */
+const QUOTED_CHARACTERS = 200;
+const QUOTED_CLASSES = 10;
 
-export const inputOf = ({ model }: Manifest): About['input'] =>
-  'values' in model ? 'vectors' : 'tokens' in model ? 'texts' : 'images';
-
-export const quantityOf = ({ model }: Manifest): QuantitySpec | null => ('values' in model ? model.quantity : null);
-
-export const continuesTexts = ({ model }: Manifest): boolean => 'tokens' in model && !('vocabulary' in model);
+type Labels = Labelled['labels'];
 
 export class Converter {
   readonly #texts: Texts;
@@ -39,92 +39,109 @@ export class Converter {
   }
 
   /** Return the shard of at least one example. `proceed` can throw to end the conversion. Throws InputError. */
-  async shard(given: readonly SentExample[], proceed: () => Promise<void>): Promise<Uint8Array<ArrayBuffer>> {
+  async shard(sent: readonly SentExample[], proceed: () => Promise<void>): Promise<Uint8Array<ArrayBuffer>> {
     const { model } = this.manifest;
-    const input = inputOf(this.manifest);
-    const examples = given.map((one, at) => (this.table && isRow(one) ? this.table.vectorOf(one, at) : one));
-    const count = examples.length;
+    const examples = sent.map((example, index) => {
+      if (this.table && isRow(example)) return this.table.vectorOf(example, index);
+      return example;
+    });
     const size = sizeOf(inputShape(model));
-    const most = Math.min(MAX_EXAMPLES, Math.floor(MAX_BYTES / size / (input === 'images' ? 1 : 4)));
+    this.#check(examples, size);
+    if ('values' in model) {
+      const data = joinVectors(examples as ArrayLike<number>[], size);
+      return writeVectors({ count: examples.length, size, data });
+    }
+    if ('tokens' in model) return writeTokens(await this.#texts.rows(examples as Text[], proceed));
+    const images = toImages(examples as ImageBitmapSource[], targetOf(this.manifest, model), false, proceed);
+    return writeImages(await images.catch(refuseImage));
+  }
+
+  /** Throw InputError unless the model takes so many examples of this type. Each becomes `size` values. */
+  #check(examples: readonly SentExample[], size: number): void {
+    const input = inputOf(this.manifest);
+    const count = examples.length;
+    const bytesPerValue = input === 'images' ? 1 : 4;
+    const most = Math.min(MAX_EXAMPLES, Math.floor(MAX_BYTES / size / bytesPerValue));
     if (count === 0) throw new InputError('examples', 'there are no examples', 'Give at least one.');
     if (count > most)
       throw new InputError('examples', `${count} examples are more than ${most}`, 'Give them in parts.');
+    // A text can also be given as a vector of token ids.
     const accepted = input === 'texts' ? [input, 'vectors'] : [input];
     const wrong = examples.findIndex((example) => !accepted.includes(typeOf(example)));
     if (wrong >= 0) {
       const hint = `${HINTS[input]} A single example goes into an array, too.`;
       throw new InputError('examples', `the model takes ${input}, and example ${wrong} is not one`, hint);
     }
-    if ('values' in model)
-      return writeVectors({ count, size, data: joinVectors(examples as ArrayLike<number>[], size) });
-    if ('tokens' in model) return writeTokens(await this.#texts.rows(examples as Text[], proceed));
-    const images = toImages(examples as ImageBitmapSource[], targetOf(this.manifest, model), false, proceed);
-    return writeImages(
-      await images.catch((error: unknown) => {
-        throw error instanceof CheckError
-          ? new InputError('examples', error.message, 'Give JPEG, PNG or WebP, or an <img> that shows the file.')
-          : error;
-      }),
-    );
   }
 
   /** Return the class index of each example. A quantity is rounded to the nearest level. Throws InputError. */
   async labels({ examples, labels }: Labelled): Promise<number[]> {
-    const { classes } = this;
     if (labels.length !== examples.length) {
       throw new InputError('labels', `there are ${labels.length} labels for ${examples.length} examples`);
     }
-    const refuse = (at: number, problem: string, hint?: string): never => {
-      const label = labels[at];
-      const shown = typeof label === 'string' ? JSON.stringify(label.slice(0, 200)) : String(label).slice(0, 200);
-      throw new InputError('labels', `label ${at} is ${shown}, ${problem}`, hint);
-    };
-    if (quantityOf(this.manifest) !== null) {
-      const levels = classes.map(Number);
-      return labels.map((label, at) =>
-        Number.isFinite(label)
-          ? nearest(levels, label as number)
-          : refuse(at, 'but the model estimates a quantity', 'Give numbers.'),
-      );
+    if (quantityOf(this.manifest) !== null) return this.#nearestLevels(labels);
+    if (continuesTexts(this.manifest)) return this.#tokenIds(labels);
+    return this.#classIndices(labels);
+  }
+
+  #nearestLevels(labels: Labels): number[] {
+    const levels = this.classes.map(Number);
+    return labels.map((label, position) => {
+      if (!Number.isFinite(label)) refuseLabel(label, position, 'but the model estimates a quantity', 'Give numbers.');
+      return nearest(levels, label as number);
+    });
+  }
+
+  async #tokenIds(labels: Labels): Promise<number[]> {
+    const indices = indicesByLabel(this.classes);
+    // The names of tokens are not always their text: a space is `\x20` or `Ġ`.
+    for (const label of new Set(labels)) {
+      const ids = typeof label === 'string' ? await this.#texts.idsOfLabel(label) : [];
+      if (ids.length === 1) indices.set(label, ids[0]!);
     }
-    const indices = new Map<unknown, number>(classes.flatMap((name, at) => [[name, at] as const, [at, at] as const]));
-    if (continuesTexts(this.manifest)) {
-      // The names of tokens are not always their text: a space is `\x20` or `Ġ`.
-      for (const label of new Set(labels)) {
-        const ids = typeof label === 'string' ? await this.#texts.idsOfLabel(label) : [];
-        if (ids.length === 1) indices.set(label, ids[0]!);
+    const hint = 'Give the text, the name or the id of the token that follows.';
+    return labels.map(
+      (label, position) => indices.get(label) ?? refuseLabel(label, position, 'which is not one token', hint),
+    );
+  }
+
+  #classIndices(labels: Labels): number[] {
+    const { classes } = this;
+    const indices = indicesByLabel(classes);
+    const quoted = classes.slice(0, QUOTED_CLASSES).map((name) => JSON.stringify(name));
+    if (classes.length > QUOTED_CLASSES) quoted.push('…');
+    const listed = `but the ${classes.length} classes are ${quoted.join(', ')}`;
+    return labels.map((label, position) => {
+      // With the classes "1" and "2", the number 1 could mean either.
+      const indexAsName = typeof label === 'number' ? indices.get(String(label)) : undefined;
+      if (indexAsName !== undefined && indexAsName !== label) {
+        const hint = 'Give the names of the classes as strings.';
+        refuseLabel(label, position, `and the class "${label}" has the index ${indexAsName}`, hint);
       }
-      const hint = 'Give the text, the name or the id of the token that follows.';
-      return labels.map((label, at) => indices.get(label) ?? refuse(at, 'which is not one token', hint));
-    }
-    const known = classes.slice(0, 10).map((name) => JSON.stringify(name));
-    const listed = `but the ${classes.length} classes are ${known.join(', ')}${classes.length > 10 ? ', …' : ''}`;
-    return labels.map((label, at) => {
-      const named = typeof label === 'number' ? indices.get(String(label)) : undefined;
-      if (named !== undefined && named !== label) {
-        refuse(at, `and the class "${label}" has the index ${named}`, 'Give the names of the classes as strings.');
-      }
-      return indices.get(label) ?? refuse(at, listed);
+      return indices.get(label) ?? refuseLabel(label, position, listed);
     });
   }
 }
 
-/** Pixels of the longer side of a kept picture, and the size of a file that is kept as it is. */
-const KEPT_SIDE = 448;
-const KEPT_BYTES = 30_000;
+/** Return the index of each class under both labels that can stand for it: its name, and the index itself. */
+function indicesByLabel(classes: readonly string[]): Map<unknown, number> {
+  const indices = new Map<unknown, number>();
+  for (const [index, name] of classes.entries()) {
+    indices.set(name, index);
+    indices.set(index, index);
+  }
+  return indices;
+}
 
-/** Return what a browser keeps of a valid example to show it again. */
-export async function smallCopy(example: SentExample): Promise<Keepable['content']['example']> {
-  if (typeof example === 'string') return example.slice(0, KEPT_BYTES);
-  if (typeOf(example) !== 'images') return example as ArrayLike<number>;
-  if (example instanceof Blob && example.size <= KEPT_BYTES) return example.arrayBuffer();
-  const bitmap = await createImageBitmap(example as ImageBitmapSource);
-  const scale = Math.min(1, KEPT_SIDE / Math.max(bitmap.width, bitmap.height));
-  const canvas = new OffscreenCanvas(Math.ceil(scale * bitmap.width), Math.ceil(scale * bitmap.height));
-  const context = Object.assign(canvas.getContext('2d')!, { fillStyle: '#fff' });
-  context.fillRect(0, 0, canvas.width, canvas.height);
-  drawShrunk(context, bitmap, [0, 0, canvas.width, canvas.height]);
-  return (await canvas.convertToBlob({ type: 'image/jpeg', quality: 0.9 })).arrayBuffer();
+function refuseLabel(label: unknown, position: number, problem: string, hint?: string): never {
+  const start = String(label).slice(0, QUOTED_CHARACTERS);
+  const shown = typeof label === 'string' ? JSON.stringify(start) : start;
+  throw new InputError('labels', `label ${position} is ${shown}, ${problem}`, hint);
+}
+
+function refuseImage(error: unknown): never {
+  if (!(error instanceof CheckError)) throw error;
+  throw new InputError('examples', error.message, 'Give JPEG, PNG or WebP, or an <img> that shows the file.');
 }
 
 const HINTS = {
@@ -133,11 +150,13 @@ const HINTS = {
   texts: 'Give strings, or arrays of token ids.',
 };
 
-function typeOf(example: unknown): string {
+/** Return which input of a model an example is: `texts`, `vectors`, `images`, or else `other`. */
+export function typeOf(example: unknown): string {
   if (typeof example === 'string') return 'texts';
   if (Array.isArray(example) || ArrayBuffer.isView(example)) return 'vectors';
-  const isFrame = 'VideoFrame' in globalThis && example instanceof VideoFrame;
-  return isFrame || [Blob, ImageBitmap, ImageData].some((type) => example instanceof type) ? 'images' : 'other';
+  if ('VideoFrame' in globalThis && example instanceof VideoFrame) return 'images';
+  const isImage = [Blob, ImageBitmap, ImageData].some((type) => example instanceof type);
+  return isImage ? 'images' : 'other';
 }
 
 function joinVectors(vectors: readonly ArrayLike<number>[], size: number): Float32Array {

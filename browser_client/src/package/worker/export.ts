@@ -1,10 +1,13 @@
-/** Writes a model with new weights as a ZIP file of an artifact folder. */
+/**
+ * Writes the ZIP file of `Model.export`: a folder like that of `fedbus artifacts build`, with the newly trained weights.
+ * Its manifest lists the files by their roles, and the roles that each engine needs.
+ */
 import { zipSync } from 'fflate';
 import { sha256Hex } from '../../objects/store';
 import { ORT_TRAINING } from '../../schemas/generated/constants';
 import { offered } from '../../training/manifest';
+import type { Classes } from './classes';
 import { MANIFEST, type ModelFiles, TRAINABLE } from './model_files';
-import type { Classes } from './options';
 
 /** The roles that a model with frozen layers also has for `ort-training`, although no engine opens them. */
 const OF_ORT_TRAINING = /^(training_model|eval_model|checkpoint)$/;
@@ -27,10 +30,12 @@ export async function exportModel(
   // The files of `ort-training` contain the old parameters, and repeat the frozen ones.
   const { [ORT_TRAINING]: dropped = [], ...engines } = offered(manifest);
   const needed = Object.values(engines).flat();
-  const roles = Object.keys(manifest.files).filter(
-    (role) =>
-      manifest.files[role] && (needed.includes(role) || !(dropped.includes(role) || OF_ORT_TRAINING.test(role))),
-  );
+  const roles = Object.keys(manifest.files).filter((role) => {
+    if (!manifest.files[role]) return false;
+    const isOfOrtTraining = dropped.includes(role) || OF_ORT_TRAINING.test(role);
+    return needed.includes(role) || !isOfOrtTraining;
+  });
+
   const trainable = new Uint8Array(parameters.buffer);
   const contents: Record<string, Uint8Array> = {};
   for (const role of roles) {
@@ -38,8 +43,10 @@ export async function exportModel(
   }
   written.files = Object.fromEntries(roles.map((role) => [role, written.files[role]!]));
   written.files[TRAINABLE]!.sha256 = await sha256Hex(trainable);
+
   const renamed = new Map(outputs.map((output, at) => [output, names[at]!]));
-  const classes = (written.model.classes = manifest.model.classes.map((name, at) => renamed.get(at) ?? name));
+  const classes = manifest.model.classes.map((name, output) => renamed.get(output) ?? name);
+  written.model.classes = classes;
   const usesAll = classes.every((name, at) => name === names[at]);
   const base = { ...written.base, used_classes: usesAll ? undefined : names };
   contents[MANIFEST] = new TextEncoder().encode(JSON.stringify({ ...written, engines, prefix: null, base }, null, 2));
@@ -50,5 +57,6 @@ export async function exportModel(
 /** Keep a number as it was written, if the browser can. Python distinguishes 1.0 from 1 in the settings of a model. */
 function keepNumber(_: string, value: unknown, context?: { source?: string }): unknown {
   const { rawJSON } = JSON as { rawJSON?: (source: string) => unknown };
-  return typeof value === 'number' && rawJSON && context?.source ? rawJSON(context.source) : value;
+  if (typeof value === 'number' && rawJSON && context?.source) return rawJSON(context.source);
+  return value;
 }

@@ -1,4 +1,9 @@
-/** Trains a loaded model on a page's examples, with the engines, task types and features of a gateway's tasks. */
+/**
+ * Carries out `Model.fit` in the worker, with the engines that also train a gateway's tasks.
+ *
+ * All examples first pass through the model's frozen layers, once. The epochs then train the remaining layers on the
+ * results, which are called features. fit_plan.ts decides on the batches.
+ */
 import type { Engine } from '../../training/engine';
 import { Features, type FrozenLayers } from '../../training/features';
 import { sizeOf } from '../../training/manifest';
@@ -22,23 +27,25 @@ export async function fit(model: Loaded, request: FitRequest, call: Call): Promi
   const { pool, job } = model;
   const { manifest } = job;
   const plan = planFit(request, manifest.optimizer.learning_rate, model.trainedEpochs);
-  const given = [request.training, request.validation].filter(isLabelled);
-  const most = Math.floor(MAX_FEATURE_BYTES / 4 / sizeOf(manifest.step!.features));
-  if (manifest.files.prefix && given.reduce((count, { examples }) => count + examples.length, 0) > most) {
+  const sets = [request.training, request.validation].filter(isLabelled);
+  const count = sets.reduce((sum, { examples }) => sum + examples.length, 0);
+  const most = Math.floor(MAX_FEATURE_BYTES / Float32Array.BYTES_PER_ELEMENT / sizeOf(manifest.step!.features));
+  const hasFrozenLayers = Boolean(manifest.files.prefix);
+  if (hasFrozenLayers && count > most) {
     throw new InputError('examples', `this model trains on at most ${most} examples at a time`, 'Give them in parts.');
   }
   await pool.choose({ ...job, batch: plan.batchSize });
   const data = [await dataOf(model, request.training, call)];
-  if (given[1]) data.push(await dataOf(model, given[1], call).catch(aboutValidation));
+  if (isLabelled(request.validation)) data.push(await dataOf(model, request.validation, call).catch(aboutValidation));
   const training = new Training(model, plan, data, call);
   await pool.use(job, model.results, (engine, layers) => training.continueWith(engine, layers));
   return training.results;
 }
 
+/** Throw an error again, and say that it is about the examples for validation. */
 function aboutValidation(error: unknown): never {
-  throw error instanceof InputError
-    ? new InputError(error.code, `in \`validation\`, ${error.message}`, error.hint)
-    : error;
+  if (!(error instanceof InputError)) throw error;
+  throw new InputError(error.code, `in \`validation\`, ${error.message}`, error.hint);
 }
 
 class Training {
@@ -58,12 +65,16 @@ class Training {
   async continueWith(engine: Engine, layers: FrozenLayers | null): Promise<void> {
     const { model, plan, results } = this;
     await engine.begin(model.parameters, plan.learningRate);
-    const [training, other] = (await this.#prepare(engine, layers)) as [Prepared, Prepared?];
-    const held = other ? [...other.truths.keys()] : plan.heldOut;
+    const [training, separate] = (await this.#prepare(engine, layers)) as [Prepared, Prepared?];
+    const validationData = separate ?? training;
+    const validationIndices = separate ? [...separate.truths.keys()] : plan.heldOut;
     for (let epoch = results.length; epoch < plan.epochs; epoch++) {
-      const loss = (this.#losses[epoch] ??= await this.#trainEpoch(engine, training, epoch));
-      const scores = held.length > 0 && { validation: await this.#validate(engine, other ?? training, held) };
-      results.push({ epoch: epoch + 1, loss, ...scores });
+      this.#losses[epoch] ??= await this.#trainEpoch(engine, training, epoch);
+      let result: EpochResult = { epoch: epoch + 1, loss: this.#losses[epoch]! };
+      if (validationIndices.length > 0) {
+        result = { ...result, validation: await this.#validate(engine, validationData, validationIndices) };
+      }
+      results.push(result);
       this.call.emit('onEpoch', results.at(-1));
     }
   }
@@ -78,7 +89,8 @@ class Training {
       const features = new Features(engine, layers, data.shard, atOnce(model), call.proceed);
       await inPasses(model, data.shard.count, call, async (start, end) => {
         await features.compute(start, end);
-        call.emit('onProgress', { loaded: (loaded += end - start), total });
+        loaded += end - start;
+        call.emit('onProgress', { loaded, total });
       });
       prepared.push({ ...data, features });
     }
@@ -98,15 +110,15 @@ class Training {
       model.parameters = parameters;
       model.trainedEpochs += 1;
     };
-    for (const [at, indices] of batches.entries()) {
+    for (const [step, indices] of batches.entries()) {
       await call.proceed().catch(async (interrupted: unknown) => {
-        if (at > 0) await keepParameters();
+        if (step > 0) await keepParameters();
         throw interrupted;
       });
       const loss = await this.#step(engine, data, indices);
       sum += loss * indices.length;
       if (!Number.isFinite(loss)) break;
-      call.emit('onStep', { step: epoch * batches.length + at + 1, steps: plan.epochs * batches.length, loss });
+      call.emit('onStep', { step: epoch * batches.length + step + 1, steps: plan.epochs * batches.length, loss });
     }
     await keepParameters();
     return sum / plan.trained.length;
@@ -115,13 +127,16 @@ class Training {
   #step(engine: Engine, { shard, truths, features }: Prepared, indices: readonly number[]): Promise<number> {
     const { scores, classes } = this.model;
     const inputs = features.ofExamples(indices);
-    if (scores.quantity !== null)
-      return engine.trainTowards!(inputs, scores.targetsOf(indices.map((at) => truths[at]!)));
-    const outputOf = (at: number): number => classes.outputs[truths[at]!]!;
-    return engine.trainStep(
-      inputs,
-      indices.flatMap((at) => shard.targets?.(at, outputOf(at)) ?? outputOf(at)),
-    );
+    if (scores.quantity !== null) {
+      const quantities = indices.map((index) => truths[index]!);
+      return engine.trainTowards!(inputs, scores.targetsOf(quantities));
+    }
+    const targets = indices.flatMap((index) => {
+      const output = classes.outputs[truths[index]!]!;
+      // A model that continues texts has a target for each position.
+      return shard.targets?.(index, output) ?? output;
+    });
+    return engine.trainStep(inputs, targets);
   }
 
   async #validate(engine: Engine, data: Prepared, indices: readonly number[]): Promise<Evaluation> {
@@ -129,7 +144,8 @@ class Training {
     const truths = indices.map((index) => data.truths[index]!);
     const results: Evaluation[] = [];
     await inPasses(model, indices.length, this.call, async (start, end) => {
-      const outputs = await logitsFor(model, engine, data.features.ofExamples(indices.slice(start, end)), end - start);
+      const features = data.features.ofExamples(indices.slice(start, end));
+      const outputs = await logitsFor(model, engine, features, end - start);
       for (const logits of outputs) results.push(model.scores.compare(logits, truths[results.length]!));
     });
     return model.scores.combine(results, truths);

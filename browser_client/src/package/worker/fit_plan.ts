@@ -1,4 +1,4 @@
-/** Checks the options of `fit`, and decides which examples train in which step. */
+/** Turns the options of `Model.fit` into a checked plan, which says which examples train in which step. */
 import { mix } from '../../training/augment';
 import { inParts, shuffledBatches } from '../../training/selection';
 import type { Labelled } from './messages';
@@ -28,6 +28,7 @@ export interface FitPlan {
 
 const MAX_EPOCHS = 1_000_000;
 const MAX_BATCH = 1_000_000;
+const DEFAULT_BATCH = 32;
 
 export const isLabelled = (value: unknown): value is Labelled =>
   ['examples', 'labels'].every((name) => Array.isArray(Object(value)[name]));
@@ -37,39 +38,55 @@ export const isLabelled = (value: unknown): value is Labelled =>
  * one epoch each do not repeat one order. Throws InputError.
  */
 export function planFit(request: FitRequest, modelRate: number, earlierEpochs: number): FitPlan {
-  const { validation } = request;
   const learningRate = request.learningRate ?? modelRate;
   const shuffle = request.shuffle ?? true;
   if (typeof shuffle !== 'boolean') throw new InputError('options', '`shuffle` must be true or false');
   const seed = integerOption('seed', request.seed ?? 0, 0, 2 ** 32 - 1);
-  if (typeof learningRate !== 'number' || !(Math.fround(learningRate) > 0 && Math.fround(learningRate) < Infinity)) {
-    throw new InputError('options', '`learningRate` must be a positive number');
-  }
-  const share = isLabelled(validation) ? 0 : (validation ?? 0);
-  if (typeof share !== 'number' || !(share >= 0 && share < 1)) {
-    throw new InputError('options', '`validation` must be a share below 1, or [examples, labels]');
-  }
+  if (!isPositiveFloat32(learningRate)) throw new InputError('options', '`learningRate` must be a positive number');
+
   const all = request.training.examples.map((_, at) => at);
-  const count = share > 0 ? Math.max(1, Math.round(share * all.length)) : 0;
-  if (count > 0 && count >= all.length) {
-    throw new InputError(
-      'options',
-      '`validation` leaves no example to train on',
-      'Hold out less, or give more examples.',
-    );
-  }
-  const heldOut = count > 0 ? shuffledBatches(all, count, seed)[0]! : [];
+  const heldOut = holdOut(all, request.validation, seed);
   const isHeldOut = new Set(heldOut);
   const trained = all.filter((at) => !isHeldOut.has(at));
-  const batchSize = Math.min(integerOption('batchSize', request.batchSize ?? 32, 1, MAX_BATCH), trained.length);
-  const first = mix(seed) + 1 + ((request.seed ?? null) === null ? earlierEpochs : 0);
+  const wantedBatchSize = integerOption('batchSize', request.batchSize ?? DEFAULT_BATCH, 1, MAX_BATCH);
+  const batchSize = Math.min(wantedBatchSize, trained.length);
+
+  const hasSeed = request.seed !== undefined && request.seed !== null;
+  const firstSeed = mix(seed) + 1 + (hasSeed ? 0 : earlierEpochs);
   return {
     epochs: integerOption('epochs', request.epochs ?? 1, 1, MAX_EPOCHS),
     batchSize,
     learningRate,
     trained,
     heldOut,
-    batches: (epoch) =>
-      shuffle ? shuffledBatches(trained, batchSize, (first + epoch) >>> 0) : inParts(trained, batchSize),
+    batches(epoch) {
+      if (!shuffle) return inParts(trained, batchSize);
+      return shuffledBatches(trained, batchSize, (firstSeed + epoch) >>> 0);
+    },
   };
+}
+
+function isPositiveFloat32(value: unknown): boolean {
+  if (typeof value !== 'number') return false;
+  const rounded = Math.fround(value);
+  return rounded > 0 && rounded < Infinity;
+}
+
+/** Return the indices to hold out: at least one if `validation` is a positive share, and else none. Throws InputError. */
+function holdOut(all: readonly number[], validation: FitRequest['validation'], seed: number): number[] {
+  if (isLabelled(validation)) return [];
+  const share = validation ?? 0;
+  if (typeof share !== 'number' || !(share >= 0 && share < 1)) {
+    throw new InputError('options', '`validation` must be a share below 1, or [examples, labels]');
+  }
+  if (share === 0) return [];
+  const count = Math.max(1, Math.round(share * all.length));
+  if (count >= all.length) {
+    throw new InputError(
+      'options',
+      '`validation` leaves no example to train on',
+      'Hold out less, or give more examples.',
+    );
+  }
+  return shuffledBatches(all, count, seed)[0]!;
 }

@@ -1,4 +1,7 @@
-/** Passes a page's examples through a loaded model, without training. */
+/**
+ * Passes a page's examples through a loaded model without training, for `predict`, `evaluate` and the validation of `fit`.
+ * A shard holds the converted examples, and features are what the model's frozen layers make of them.
+ */
 import type { Engine } from '../../training/engine';
 import type { Shard } from '../../training/kind';
 import { forwardBatch } from '../../training/manifest';
@@ -64,7 +67,8 @@ export function forward<T>(
     await inPasses(model, shard.count, call, async (start, end) => {
       const features = await (layers ?? engine).features(shard.inputs(start, end), end - start);
       for (const logits of await logitsFor(model, engine, features, end - start)) {
-        if (!Number.isFinite(logits.reduce((a, b) => Math.max(a, b)))) {
+        const largest = logits.reduce((most, logit) => Math.max(most, logit));
+        if (!Number.isFinite(largest)) {
           const hint = 'Scale vectors to values near 0, and leave out empty texts.';
           throw new InputError('examples', `the outputs for example ${results.length} are not finite`, hint);
         }

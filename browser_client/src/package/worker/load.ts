@@ -1,4 +1,4 @@
-/** Loads a `Model`: reads its files, chooses an engine, and opens the model with it. */
+/** Carries out `Model.load` in the worker: opens a model's files with the first engine that works on this device. */
 import { MemoryFeatures } from '../../objects/feature_cache';
 import { withRetries } from '../../objects/requests';
 import { TOKENIZER } from '../../schemas/generated/constants';
@@ -9,10 +9,11 @@ import { filesOf, inputShape, offered } from '../../training/manifest';
 import { poolOptions } from '../../training/serve';
 import type { EngineSettings } from '../../training/trainer';
 import type { About, Progress } from '../api';
-import { Converter, inputOf, quantityOf } from './examples';
+import { type Classes, classesOf } from './classes';
+import { Converter } from './examples';
 import type { Call, SharedSource, Source } from './messages';
 import { ModelFiles, TRAINABLE, waitBriefly } from './model_files';
-import { type Classes, classesOf } from './options';
+import { inputOf, quantityOf } from './model_traits';
 import { InputError } from './problems';
 import { Table } from './rows';
 import { Scores } from './scores';
@@ -52,6 +53,8 @@ export async function load(
 ): Promise<Loaded> {
   const settings = { ...request.settings, threads: Math.max(...request.settings.threads) };
   const onProgress = (bytes: Progress): void => call.emit('onProgress', bytes);
+
+  // 1. Read the manifest. A ZIP file has to be downloaded as a whole for that.
   let isDownloaded = false;
   const files = await ModelFiles.open(request.source, settings.cacheBytes, (bytes) => {
     isDownloaded = true;
@@ -60,15 +63,21 @@ export async function load(
   const { manifest } = files;
   const run = typeof request.source !== 'string' && 'run' in request.source ? request.source : null;
   const table = run && Table.of(run);
-  if (![...engines.values()].some(({ opens }) => opens in offered(manifest))) {
+  const hasEngine = [...engines.values()].some(({ opens }) => opens in offered(manifest));
+  if (!hasEngine) {
     const hint = 'Build it again with `fedbus artifacts build`.';
     throw new InputError('engine_unavailable', "only the gateway's own page can train this model", hint);
   }
   const classes = classesOf(manifest, request.classes);
   const taskType = taskTypeOf(manifest)(manifest.model);
-  let missing: string | undefined;
+
+  // 2. Set up the engines. If none starts, a file of theirs that did not load is the better explanation.
+  let missingUrl: string | undefined;
   const retry = <T>(work: () => Promise<T>, url: string): Promise<T> =>
-    withRetries(work, waitBriefly).catch(() => Promise.reject(new Error(`${(missing = url)} did not load`)));
+    withRetries(work, waitBriefly).catch(() => {
+      missingUrl = url;
+      throw new Error(`${url} did not load`);
+    });
   const pool = new EnginePool({ ...poolOptions(settings, engines), retry }, files, (event) => {
     if (event.type !== 'ready') return;
     const usesGpu = event.engine.includes('webgpu');
@@ -84,22 +93,32 @@ export async function load(
       reason: event.reason + (isLimited ? '; more threads need a cross-origin isolated page' : ''),
     });
   });
+
+  // 3. Download the rest, and open the model.
   const job = { artifacts: manifest.name, manifest, batch: 1 };
-  const own = [run?.shared.weights ?? manifest.files[TRAINABLE]!, manifest.files[TOKENIZER] ?? []].flat();
-  const open = async (): Promise<Uint8Array[]> => {
-    if (settings.engine === '' && (await pool.choose(job)).name.includes('webgpu')) await pool.measure();
-    const needed = [...own, ...filesOf(manifest, (await pool.choose(job)).maker.opens).values()];
-    const [contents] = await files.reporting(needed, isDownloaded ? () => undefined : onProgress, () =>
-      Promise.all([
-        Promise.all(own.map((file, at) => files.get(file, at === 0 ? run?.run : undefined))),
-        pool.open(job),
-      ]),
-    );
-    return contents;
-  };
   const [trainable, tokenizer] = await open().catch((error: unknown) => {
-    throw error instanceof EngineChoiceError && missing ? new InputError('files', `${missing} did not load`) : error;
+    if (error instanceof EngineChoiceError && missingUrl) throw new InputError('files', `${missingUrl} did not load`);
+    throw error;
   });
+
+  async function open(): Promise<[trainable: Uint8Array, tokenizer: Uint8Array | null, opened: unknown]> {
+    if (settings.engine === '') {
+      const preferred = await pool.choose(job);
+      // A weak GPU can be slower than the CPU.
+      if (preferred.name.includes('webgpu')) await pool.measure();
+    }
+    const { maker } = await pool.choose(job);
+    const weightsFile = run?.shared.weights ?? manifest.files[TRAINABLE]!;
+    const tokenizerFile = manifest.files[TOKENIZER] ?? null;
+    const needed = [weightsFile, ...filesOf(manifest, maker.opens).values()];
+    if (tokenizerFile) needed.push(tokenizerFile);
+    const report = isDownloaded ? () => undefined : onProgress;
+    return files.reporting(needed, report, () =>
+      Promise.all([files.get(weightsFile, run?.run), tokenizerFile && files.get(tokenizerFile), pool.open(job)]),
+    );
+  }
+
+  const { base } = JSON.parse(files.json) as { base?: Origin };
   return {
     run,
     files,
@@ -109,9 +128,9 @@ export async function load(
     classes,
     converter: new Converter(manifest, classes.names, async () => tokenizer!, table),
     scores: new Scores(classes.names, quantityOf(manifest), classes.outputs),
-    weightFiles: new WeightFiles(manifest, classes, (JSON.parse(files.json) as { base?: Origin }).base ?? {}),
+    weightFiles: new WeightFiles(manifest, classes, base ?? {}),
     results: new MemoryFeatures(),
-    parameters: new Float32Array(trainable!.slice().buffer),
+    parameters: new Float32Array(trainable.slice().buffer),
     trainedEpochs: 0,
   };
 }

@@ -1,10 +1,13 @@
-/** A `Model` inside its worker: the methods that a page can call. */
+/**
+ * The worker's side of the public class `Model`: each method here answers the method of the same name in ../model.ts.
+ * `Client` also calls `convert` and `convertEach`, which turn examples into a shard, the file that a task trains on.
+ */
 import { sha256Hex } from '../../objects/store';
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { Engines } from '../../training/choice';
 import { splitShard } from '../../training/safetensors';
 import type { About, EpochResult, Evaluation, Prediction } from '../api';
-import { Converter, inputOf, quantityOf, smallCopy } from './examples';
+import { Converter } from './examples';
 import { exportModel } from './export';
 import { fit } from './fit';
 import type { FitRequest } from './fit_plan';
@@ -12,10 +15,14 @@ import { dataOf, forward, shardOf } from './forward';
 import { load, type Loaded, type LoadRequest } from './load';
 import type { Call, Converted, Keepable, Labelled, RunSource, SentExample } from './messages';
 import { ModelFiles } from './model_files';
+import { inputOf, quantityOf } from './model_traits';
 import { integerOption } from './options';
 import { hinting, InputError, WEIGHTS_HINT } from './problems';
 import { Table } from './rows';
-import { download } from './sources';
+import { smallCopy } from './small_copy';
+import { download } from './downloads';
+
+const DEFAULT_TOP = 10;
 
 /** What the model tells its page beside the results of calls. */
 interface Page {
@@ -38,7 +45,9 @@ export class LocalModel {
 
   async load(request: LoadRequest, call: Call): Promise<void> {
     const { source, settings } = request;
-    this.page.watch([...Object.values(settings.renamed ?? {}), ...(typeof source === 'string' ? [source] : [])]);
+    const urls = Object.values(settings.renamed ?? {});
+    if (typeof source === 'string') urls.push(source);
+    this.page.watch(urls);
     this.#model = await load(request, this.engines, (about) => this.#describe(about), call);
     this.#describe();
   }
@@ -50,6 +59,7 @@ export class LocalModel {
     this.page.describe(this.#about);
   }
 
+  /** Load the weights of a run's newest model. Return false if they are loaded already. */
   async update(shared: SharedModel): Promise<boolean> {
     const model = this.#model;
     const run = model.run!;
@@ -68,7 +78,7 @@ export class LocalModel {
     call: Call,
   ): Promise<Prediction[][]> {
     const model = this.#model;
-    const top = request.top === Infinity ? Infinity : integerOption('top', request.top ?? 10, 1, 2 ** 32);
+    const top = request.top === Infinity ? Infinity : integerOption('top', request.top ?? DEFAULT_TOP, 1, 2 ** 32);
     if (request.examples.length === 0) return [];
     const shard = await shardOf(model, request.examples, call);
     return forward(model, shard, call, (logits) => model.scores.predictions(logits, top));

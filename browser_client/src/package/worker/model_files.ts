@@ -1,4 +1,7 @@
-/** Reads and verifies the files of a model's folder, from an address, a run, a ZIP file or files. */
+/**
+ * Gives the worker the files of a model's folder, whether that is at an address, in a run, in a ZIP file or in chosen
+ * files. The folder's manifest lists each file with its digest, and an `ObjectStore` verifies what is read.
+ */
 import { openObjectCache } from '../../objects/cache';
 import { authorizedFetch, sleep } from '../../objects/requests';
 import { ObjectError, ObjectStore } from '../../objects/store';
@@ -9,7 +12,8 @@ import { parseManifest } from '../../training/manifest';
 import type { Progress } from '../api';
 import type { RunSource, Source } from './messages';
 import { InputError } from './problems';
-import { download, type Entries, fetchWhole, MAX_FILE_BYTES, unzip } from './sources';
+import { download, fetchWhole, MAX_FILE_BYTES } from './downloads';
+import { type Entries, unzip } from './unzip';
 
 export const MANIFEST = 'manifest.json';
 /** The role of the file with the initial values of the trained parameters. */
@@ -24,6 +28,7 @@ export class ModelFiles {
   readonly manifest: Manifest;
   /** The path of each file by its digest. */
   readonly #paths = new Map<string, string>();
+  /** The bytes of each file that have arrived, by its digest. */
   readonly #loaded = new Map<string, number>();
   #store!: ObjectStore;
   #isRemote = false;
@@ -58,19 +63,28 @@ export class ModelFiles {
       if ('run' in source) return ModelFiles.ofRun(source, cacheBytes);
       const [name, file] = source[0]!;
       const isZip = source.length === 1 && !name.endsWith(MANIFEST);
-      return ModelFiles.#ofFiles(isZip ? await unzip(file) : source.map(([path, blob]) => [path, () => blob]));
+      if (isZip) return ModelFiles.#ofFiles(await unzip(file));
+      return ModelFiles.#ofFiles(source.map(([path, blob]) => [path, () => blob]));
     }
     const url = new URL(source);
     if (/\.zip$/i.test(url.pathname) || !url.protocol.startsWith('http')) {
-      return ModelFiles.#ofFiles(await unzip(await download(url.href, onProgress)));
+      const zip = await download(url.href, onProgress);
+      return ModelFiles.#ofFiles(await unzip(zip));
     }
+    return ModelFiles.#ofFolder(url, cacheBytes);
+  }
+
+  /** Open a folder on a web server. `url` is that of the folder or of its manifest. */
+  static async #ofFolder(url: URL, cacheBytes: number | undefined): Promise<ModelFiles> {
     const folder = url.origin + url.pathname.replace(/\/manifest\.json$/, '').replace(/\/*$/, '/');
-    const files = new ModelFiles(await (await download(folder + MANIFEST + url.search)).text(), folder);
+    const manifestFile = await download(folder + MANIFEST + url.search);
+    const files = new ModelFiles(await manifestFile.text(), folder);
+    const query = url.search ? `${url.search}&` : '?';
     const sizes = new Map<unknown, number>();
     const urlOf = ({ sha256, size }: Ref): string => {
       const path = files.#paths.get(sha256)!.split('/').map(encodeURIComponent).join('/');
       // With the digest in the address, no cache on the way answers with the file of an earlier build.
-      const address = `${folder}${path}${url.search ? `${url.search}&` : '?'}v=${sha256.slice(0, 12)}`;
+      const address = `${folder}${path}${query}v=${sha256.slice(0, 12)}`;
       sizes.set(address, size);
       return address;
     };
@@ -133,6 +147,7 @@ export class ModelFiles {
     }
   }
 
+  /** Keep these files from being evicted from the browser's cache. */
   need(purpose: string, refs: Iterable<Ref>): void {
     this.#store.need(purpose, refs);
   }
@@ -143,11 +158,18 @@ export class ModelFiles {
     let reported = -1;
     const report = (loaded: number): void => {
       // A download starts again after a lost connection if the server cannot resume it.
-      if (loaded > reported) onProgress({ loaded: (reported = loaded), total });
+      if (loaded <= reported) return;
+      reported = loaded;
+      onProgress({ loaded, total });
     };
-    this.#onLoaded = () => report(refs.reduce((sum, { sha256 }) => sum + (this.#loaded.get(sha256) ?? 0), 0));
+    this.#onLoaded = () => {
+      const loaded = refs.reduce((sum, { sha256 }) => sum + (this.#loaded.get(sha256) ?? 0), 0);
+      report(loaded);
+    };
     report(0);
-    const result = await work().finally(() => (this.#onLoaded = () => undefined));
+    const result = await work().finally(() => {
+      this.#onLoaded = () => undefined;
+    });
     report(total);
     return result;
   }

@@ -1,4 +1,4 @@
-/** The errors of a `Model` inside its worker, and what the page is told about them. */
+/** Turns the errors in a `Model`'s worker into problems: a code, a message and a hint, which become a FedbusError. */
 import { CheckError } from '../../schemas/checks';
 import { messageOf } from '../../training/engine';
 import type { Problem } from './messages';
@@ -40,15 +40,20 @@ export const hinting =
     throw isGeneral ? new InputError(error.code, error.message, error.hint ?? hint) : error;
   };
 
+/** Return what the page is told about any error. */
 export function problemOf(error: unknown): Problem {
-  // The browser throws RangeError if it cannot allocate an array.
-  const other =
-    error instanceof CheckError ? 'model_invalid' : error instanceof RangeError ? 'model_too_large' : 'training';
-  const { code: own, hint } = Object(error) as Partial<InputError>;
+  const { code: statedCode, hint } = Object(error) as Partial<InputError>;
   // Firefox reports the violation of a policy only after the error that it causes.
   if (messageOf(error).includes('blocked by CSP')) {
     return { code: 'content_policy', message: "the page's Content-Security-Policy blocks wasm-eval", hint: undefined };
   }
-  const code = typeof own === 'string' ? own : other;
+  const code = typeof statedCode === 'string' ? statedCode : codeByType(error);
   return { code, message: messageOf(error), hint: hint ?? HINTS[code] };
+}
+
+function codeByType(error: unknown): string {
+  if (error instanceof CheckError) return 'model_invalid';
+  // The browser throws RangeError if it cannot allocate an array.
+  if (error instanceof RangeError) return 'model_too_large';
+  return 'training';
 }

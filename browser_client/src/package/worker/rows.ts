@@ -1,4 +1,4 @@
-/** Converts a form's rows into the vectors of a run on a table. */
+/** Converts the rows that a page gives, as cells by column name, into the vectors of a run that trains on a table. */
 import { encodeCell, encodeRows, isGap, isRequired, widthOf } from '../../tables/encode';
 import type { Field, Row } from '../api';
 import type { RunSource } from './messages';
@@ -8,9 +8,17 @@ import { RunDataset } from '../../schemas/generated/tables';
 export const isRow = (example: unknown): example is Row =>
   typeof example === 'object' && example !== null && Object.getPrototypeOf(example) === Object.prototype;
 
+type Schema = NonNullable<RunDataset['table']>;
+
+function choicesOf(column: Schema['columns'][number]): Field['choices'] {
+  if (column.type === 'category') return column.categories;
+  if (column.type === 'yes-no') return ['yes', 'no'];
+  return [];
+}
+
 export class Table {
   private constructor(
-    private readonly schema: NonNullable<RunDataset['table']>,
+    private readonly schema: Schema,
     private readonly scaling: RunDataset['scaling'],
   ) {}
 
@@ -26,7 +34,7 @@ export class Table {
       name: column.name,
       type: column.type,
       required: isRequired(column),
-      choices: column.type === 'category' ? column.categories : column.type === 'yes-no' ? ['yes', 'no'] : [],
+      choices: choicesOf(column),
       unit: column.type === 'number' ? column.unit : '',
     }));
   }

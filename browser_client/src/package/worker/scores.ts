@@ -1,4 +1,9 @@
-/** Reads a model's outputs as predictions and scores, as agents/core/learning/task_types does. */
+/**
+ * Reads a model's outputs as predictions and scores, as agents/core/learning/task_types does.
+ *
+ * A model that estimates a quantity has the form of a classifier. Its classes are levels, which are ascending values of
+ * the quantity, and each output is the negative squared distance of the estimate from one level.
+ */
 import type { QuantitySpec } from '../../schemas/generated/manifest';
 import { bestGuesses, logSoftmax } from '../../training/own_examples';
 import { nearest } from '../../training/selection';
@@ -23,14 +28,16 @@ export class Scores {
   /** Return the loss of an example, and whether its prediction is right. For a quantity, `label` is the true value. */
   compare(logits: Float32Array, label: number): Evaluation {
     const { quantity } = this;
-    if (quantity !== null)
-      return { loss: ((this.#estimate(logits, quantity) - label) / quantity.deviation) ** 2, accuracy: 0 };
+    if (quantity !== null) {
+      const error = (this.#estimate(logits, quantity) - label) / quantity.deviation;
+      return { loss: error ** 2, accuracy: 0 };
+    }
     const logarithms = logSoftmax(this.#ofClasses(logits));
     const best = logarithms.reduce((first, value, at) => (value > logarithms[first]! ? at : first), 0);
-    return { loss: -logarithms[label]!, accuracy: Number(best === label) };
+    return { loss: -logarithms[label]!, accuracy: best === label ? 1 : 0 };
   }
 
-  /** Combine the results of `compare` for the examples with these labels. */
+  /** Combine the results of `compare` for the examples with these labels. The accuracy for a quantity is R². */
   combine(results: readonly Evaluation[], labels: readonly number[]): Evaluation {
     const loss = mean(results.map((result) => result.loss));
     if (this.quantity === null) return { loss, accuracy: mean(results.map(({ accuracy }) => accuracy)) };
@@ -48,14 +55,16 @@ export class Scores {
     const count = this.classes.length;
     const level = (at: number): number => Number(this.classes[at]);
     const centre = (level(0) + level(count - 1)) / 2;
-    const inner = count > 2 ? [1 + nearest(this.classes.slice(1, -1).map(Number), centre)] : [];
-    const nodes = [0, ...inner, count - 1];
+    // The nodes of the interpolation are the outermost levels, and the one that is nearest to their middle.
+    const innerLevels = this.classes.slice(1, -1).map(Number);
+    const middle = count > 2 ? [1 + nearest(innerLevels, centre)] : [];
+    const nodes = [0, ...middle, count - 1];
     const targets = new Float32Array(quantities.length * count);
     for (const [row, quantity] of quantities.entries()) {
       for (const node of nodes) {
         const factors = nodes
-          .filter((at) => at !== node)
-          .map((at) => (quantity - level(at)) / (level(node) - level(at)));
+          .filter((other) => other !== node)
+          .map((other) => (quantity - level(other)) / (level(node) - level(other)));
         targets[row * count + node] = factors.reduce((product, factor) => product * factor);
       }
     }
@@ -68,9 +77,12 @@ export class Scores {
 
   /** Return the estimate. Each output is its negative squared distance from a level, in standard deviations. */
   #estimate(outputs: Float32Array, { deviation }: QuantitySpec): number {
-    const [low, high] = [Number(this.classes[0]), Number(this.classes.at(-1))];
-    const [fromLow, fromHigh] = [deviation * Math.sqrt(-outputs[0]!), deviation * Math.sqrt(-outputs.at(-1)!)];
-    return fromHigh > Math.max(fromLow, high - low) ? low - fromLow : low + fromLow;
+    const low = Number(this.classes[0]);
+    const high = Number(this.classes.at(-1));
+    const fromLow = deviation * Math.sqrt(-outputs[0]!);
+    const fromHigh = deviation * Math.sqrt(-outputs.at(-1)!);
+    const isBelowLow = fromHigh > Math.max(fromLow, high - low);
+    return isBelowLow ? low - fromLow : low + fromLow;
   }
 }
 

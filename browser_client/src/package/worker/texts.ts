@@ -27,7 +27,8 @@ export class Texts {
   async rows(texts: readonly Text[], proceed: () => Promise<void>): Promise<Rows<Int32Array>> {
     const size = this.#model.tokens;
     const data = new Int32Array(texts.length * size).fill(PADDING);
-    const encode = texts.some((text) => typeof text === 'string') ? await this.#encode() : null;
+    const hasStrings = texts.some((text) => typeof text === 'string');
+    const encode = hasStrings ? await this.#openEncoder() : null;
     for (const [index, text] of texts.entries()) {
       if (index % AT_ONCE === 0) await proceed();
       const ids = typeof text === 'string' ? this.#idsOf(text, encode) : this.#checked(Array.from(text), index);
@@ -43,7 +44,8 @@ export class Texts {
   /** Return the ids of a label that is not the name of a class. There are none if the model has no tokenizer. */
   async idsOfLabel(label: string): Promise<readonly number[]> {
     if (this.#model.classes.includes(label)) return [];
-    return (await this.#encode())?.(label.slice(0, CHARACTERS_PER_TOKEN), Infinity) ?? [];
+    const encode = await this.#openEncoder();
+    return encode?.(label.slice(0, CHARACTERS_PER_TOKEN), Infinity) ?? [];
   }
 
   get #model(): TextSpec | TextClassifierSpec {
@@ -60,11 +62,14 @@ export class Texts {
   }
 
   /** Return the model's encoder, or null if only the model's author knows its tokens. */
-  async #encode(): Promise<Encoder | null> {
+  async #openEncoder(): Promise<Encoder | null> {
     const tokenizer = this.manifest.files[TOKENIZER];
     if (!tokenizer) return this.#vocabulary === BYTES ? encodeBytes : null;
-    const json = async (): Promise<string> => new TextDecoder().decode(await this.read(tokenizer));
-    return (this.#encoder ??= await encoderOf(await json(), this.#classifies));
+    if (this.#encoder === null) {
+      const json = new TextDecoder().decode(await this.read(tokenizer));
+      this.#encoder = await encoderOf(json, this.#classifies);
+    }
+    return this.#encoder;
   }
 
   #idsOf(text: string, encode: Encoder | null): readonly number[] {

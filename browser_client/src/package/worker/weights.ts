@@ -1,12 +1,13 @@
-/** Writes and reads a model's trained weights under the names that they have in the user's PyTorch module. */
+/** The file format of `Model.save` and `Model.restore`: trained weights under their names in the user's PyTorch module. */
 import { CheckError, integer, named, parseJson } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
 import { readMetadata, readWeights, writeWeights } from '../../training/safetensors';
-import type { Classes } from './options';
+import type { Classes } from './classes';
 import { InputError } from './problems';
 
 /** What a manifest says about the module. `tensors` maps the names in Hugging Face's files to those of the manifest. */
 export interface Origin {
+  /** Present if the user has written the module. */
   readonly own?: unknown;
   readonly tensors?: Readonly<Record<string, unknown>> | null;
 }
@@ -24,13 +25,12 @@ export class WeightFiles {
   /** Return a safetensors file. Its metadata has the output of each class that the page has named. */
   write(parameters: Float32Array): Uint8Array<ArrayBuffer> {
     const { names, outputs } = this.classes;
-    const own = names.flatMap((name, at) =>
-      name === this.manifest.model.classes[outputs[at]!] ? [] : [[name, outputs[at]]],
-    );
+    const outputsByName = names.map((name, index) => [name, outputs[index]!] as const);
+    const renamed = outputsByName.filter(([name, output]) => name !== this.manifest.model.classes[output]);
     return writeWeights(
       this.manifest.trainable.map((tensor) => ({ ...tensor, name: this.#inModule(tensor.name) })),
       parameters,
-      own.length > 0 ? { outputs: JSON.stringify(Object.fromEntries(own)) } : {},
+      renamed.length > 0 ? { outputs: JSON.stringify(Object.fromEntries(renamed)) } : {},
     );
   }
 
@@ -44,8 +44,9 @@ export class WeightFiles {
   }
 
   #readNamed(file: Uint8Array<ArrayBuffer>): Float32Array<ArrayBuffer> {
-    // The header is JSON, and follows its length.
-    if (file[8] !== '{'.charCodeAt(0) || file[7] !== 0) {
+    // The header is JSON, and follows its length: 8 bytes, of which the last and highest is 0.
+    const isSafetensors = file[7] === 0 && file[8] === '{'.charCodeAt(0);
+    if (!isSafetensors) {
       const count = this.manifest.trainable_count;
       throw new InputError('weights', `the weights are neither safetensors nor ${count} numbers as float32`);
     }
@@ -53,15 +54,14 @@ export class WeightFiles {
     const otherNames = (name: string): string[] => [
       this.#inModule(name),
       ADAPTER + this.#inModule(name),
-      ...saved.filter(([, own]) => own === name).map(([inFile]) => inFile),
+      ...saved.filter(([, inManifest]) => inManifest === name).map(([inFile]) => inFile),
     ];
     try {
       this.#checkClasses(readMetadata(file).outputs);
       return readWeights(file, this.manifest.trainable, otherNames);
     } catch (error) {
-      throw error instanceof CheckError && !(error instanceof InputError)
-        ? new InputError('weights', error.message)
-        : error;
+      if (error instanceof InputError || !(error instanceof CheckError)) throw error;
+      throw new InputError('weights', error.message);
     }
   }
 
@@ -71,14 +71,16 @@ export class WeightFiles {
       Object.entries(parseJson(json, named(integer(0), this.manifest.model.classes.length), 'weights')),
     );
     const { names, outputs } = this.classes;
-    const moved = names.find((name, at) => (saved.get(name) ?? outputs[at]) !== outputs[at]);
+    const moved = names.find((name, index) => saved.has(name) && saved.get(name) !== outputs[index]);
     if (moved === undefined) return;
     const hint = 'Load the model with the same `classes` in the same order.';
     throw new InputError('weights', `the weights have the class ${JSON.stringify(moved)} at another output`, hint);
   }
 
-  /** The build puts a text classifier of Hugging Face into another module, as its attribute `model`. */
+  /** Return the name of a tensor in the user's module. */
   #inModule(name: string): string {
-    return 'vocabulary' in this.manifest.model && !this.origin.own ? name.replace(/^model\./, '') : name;
+    // The build puts a text classifier of Hugging Face into another module, as its attribute `model`.
+    const isWrapped = 'vocabulary' in this.manifest.model && !this.origin.own;
+    return isWrapped ? name.replace(/^model\./, '') : name;
   }
 }

@@ -1,5 +1,4 @@
-/** Reads what a model comes from: a static web server, or a ZIP file. */
-import { unzipSync } from 'fflate';
+/** Downloads the files of a model from a static web server, with errors that tell a missing file from a lost connection. */
 import { ObjectError } from '../../objects/store';
 import type { Progress } from '../api';
 import { InputError } from './problems';
@@ -10,8 +9,6 @@ export const MAX_FILE_BYTES = 2 ** 31 - 1;
 const SILENCE_MS = 30_000;
 
 type Bytes = Uint8Array<ArrayBuffer>;
-/** Paths, each with a function that returns its file. */
-export type Entries = readonly (readonly [path: string, read: () => Blob])[];
 
 /** Many servers answer with their start page if a file is missing. No file of a model is a web page. */
 const isWebPage = ({ headers }: Response): boolean => /^text\/html/i.test(headers.get('content-type') ?? '');
@@ -33,7 +30,10 @@ export async function download(url: string, onProgress: (bytes: Progress) => voi
   const parts: Bytes[] = [];
   const reader = body?.getReader();
   let loaded = 0;
-  for (let part; reader && !(part = await within(reader.read())).done; parts.push(part.value)) {
+  while (reader) {
+    const part = await within(reader.read());
+    if (part.done) break;
+    parts.push(part.value);
     loaded += part.value.length;
     if (Math.max(size, loaded) > MAX_FILE_BYTES) throw new InputError('model_too_large', `${url} is larger than 2 GiB`);
     if (loaded < size) onProgress({ loaded, total: size });
@@ -59,30 +59,11 @@ export async function fetchWhole(url: string, init: RequestInit | undefined, siz
   };
   const counted = new TransformStream<Bytes, Bytes>({
     transform(part, next) {
-      check((loaded += part.length) > size);
+      loaded += part.length;
+      check(loaded > size);
       next.enqueue(part);
     },
     flush: () => check(loaded < size),
   });
   return new Response(response.body.pipeThrough(counted));
-}
-
-/** Return the files in a ZIP file. Throws InputError. */
-export async function unzip(zip: Blob): Promise<Entries> {
-  if (zip.size > MAX_FILE_BYTES)
-    throw new InputError('model_too_large', 'the ZIP file is larger than 2 GiB', 'Load its folder.');
-  const bytes = new Uint8Array(await zip.arrayBuffer());
-  const unpack = (filter: (file: { name: string; originalSize: number }) => boolean): Record<string, Uint8Array> => {
-    try {
-      return unzipSync(bytes, { filter });
-    } catch {
-      throw new InputError('model_invalid', 'the file is not a ZIP file, or is damaged');
-    }
-  };
-  const paths: string[] = [];
-  unpack(({ name, originalSize }) => {
-    if (originalSize <= MAX_FILE_BYTES) paths.push(name);
-    return false;
-  });
-  return paths.map((path) => [path, () => new Blob([unpack(({ name }) => name === path)[path] as Bytes])]);
 }

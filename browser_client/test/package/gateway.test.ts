@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Gateway } from '../../src/package/offer';
+import { Gateway } from '../../src/package/gateway';
 
 test('a run at sites is not offered to a page', async () => {
   const lines = [

@@ -1,0 +1,83 @@
+/** The card in which a visitor collects the examples of one class, in the view of teaching.ts. */
+import type { About, Example, FedbusError } from '../client';
+import type { TEACHING } from '../words/english';
+import type { Wording } from '../words/wording';
+import type { Camera } from './camera';
+import { group, h, photoChooser } from './dom';
+import { thumbnail, unreadable } from './example_view';
+import { parseLine } from './row_form';
+
+export interface ClassCard {
+  readonly name: string;
+  readonly node: HTMLElement;
+  count(): number;
+  /** Throws FedbusError for a line that the model cannot take. */
+  examples(about: About): Example[];
+}
+
+type CardWording = Wording<keyof typeof TEACHING | 'errorPhoto'>;
+/** Called at each change. It receives an error for unreadable files, and null if an earlier error no longer applies. */
+type OnChange = (error?: FedbusError | null) => void;
+
+/** Return a card that takes one text or vector in each line. */
+export function linesCard(name: string, input: About['input'], wording: CardWording, onChange: OnChange): ClassCard {
+  const { text } = wording;
+  const answer = wording.name(name);
+  const node = group(answer, 'class');
+  const placeholder = text(input === 'vectors' ? 'numberLines' : 'textLines');
+  const field = h('textarea', 'field', { rows: 5, placeholder, ariaLabel: text('examplesOf', { answer }) });
+  field.oninput = () => onChange(null);
+  node.append(field);
+  const lines = (): string[] => field.value.split('\n').map((line) => line.trim());
+  const examples = (about: About): Example[] =>
+    lines().flatMap((line, index) => {
+      if (line === '') return [];
+      return [parseLine(line, about, `line ${index + 1} of “${name}”`)];
+    });
+  return { name, node, examples, count: () => lines().filter(Boolean).length };
+}
+
+/** Return a card that takes pictures from files or the camera. A click on a thumbnail removes its picture. */
+export function picturesCard(name: string, camera: Camera, wording: CardWording, onChange: OnChange): ClassCard {
+  const { text } = wording;
+  const node = group(wording.name(name), 'class');
+  const pictures = new Map<Element, Blob>();
+  const list = h('div', 'pictures');
+
+  const remove = (item: HTMLElement): void => {
+    const neighbour = item.nextSibling ?? item.previousSibling ?? chooser;
+    (neighbour as HTMLElement).focus();
+    pictures.delete(item);
+    item.remove();
+    onChange();
+  };
+
+  const add = async (files: readonly Blob[]): Promise<void> => {
+    const failed = [];
+    onChange(null);
+    // One decoded photo can take 200 MB, so they take turns.
+    for (const file of files) {
+      const canvas = await thumbnail(file);
+      if (canvas === null) {
+        failed.push(file);
+        continue;
+      }
+      const title = file instanceof File ? text('removeFile', { file: file.name }) : text('removePicture');
+      const item = h('button', 'thumbnail', { title }, canvas);
+      item.onclick = () => remove(item);
+      pictures.set(item, file);
+      list.prepend(item);
+      onChange();
+    }
+    if (failed.length > 0) onChange(unreadable(failed, wording));
+  };
+
+  const chooser = photoChooser(node, text('choosePhotos'), true, add);
+  const preview = h('div', 'preview');
+  const opener = camera.button(preview, (closed) => {
+    const shutter = camera.shutter((picture) => add([picture]), closed);
+    preview.append(shutter);
+  });
+  node.append(h('div', 'buttons', {}, chooser, opener), preview, list, h('small', 'drop', {}, text('drop')));
+  return { name, node, examples: () => [...pictures.values()], count: () => pictures.size };
+}

@@ -1,0 +1,149 @@
+/**
+ * Reads a gateway's HTTP paths for `Client` and `Model.shared`. These requests contain the token, but nothing about the
+ * visitor or their device, so they need no consent.
+ */
+import { type GatewayError, isOpen, Me, readAnswer } from '../gateway/answers';
+import { authorizedFetch } from '../objects/requests';
+import {
+  anything,
+  type Check,
+  type Checked,
+  flag,
+  list,
+  named,
+  optional,
+  record,
+  text,
+  withDefault,
+} from '../schemas/checks';
+import { PROTOCOL_VERSION } from '../schemas/generated/constants';
+import { ClientInfo, Receipt, SharedModel } from '../schemas/generated/gateway';
+import { Ref, SignedStatement } from '../schemas/generated/protocol';
+import { gatewayBase } from '../tab/settings';
+import { isFullAddress, reachableUrl } from './address';
+import { FedbusError } from './errors';
+import { onlyOf } from './only_run';
+import type { RunSource } from './worker/messages';
+
+/** Milliseconds for a request. The browser may first ask the visitor for access to the local network. */
+const TIMEOUT_MS = 30_000;
+/** The fields of a run in the gateway's list that a client needs. */
+const RunLine = record({
+  run: text(),
+  status: text(),
+  helpers: optional(named(optional(SignedStatement))),
+  artifacts: optional(Ref),
+  is_at_sites: optional(flag),
+  has_visitors: optional(flag),
+  has_class_sums: optional(flag),
+  started_at: withDefault(text(), ''),
+});
+export type RunLine = Checked<typeof RunLine>;
+/** The part of a manifest that gives the size of the download. */
+const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
+
+/** The state of a gateway, as far as a token opens it. */
+export interface Survey {
+  readonly info: ClientInfo;
+  /** The runs that the page can train. One with visitors must be the only open run. */
+  readonly open: readonly RunLine[];
+  /** The only open run, or else the only run. */
+  readonly only: RunLine | undefined;
+  /** True if the token is for one run. */
+  readonly isForOneRun: boolean;
+  /** True if that run is over. */
+  readonly isOver: boolean;
+}
+
+export class Gateway {
+  constructor(
+    readonly url: string,
+    readonly token: string,
+  ) {}
+
+  /** Return the gateway at a page's address. Throws FedbusError if the page cannot reach it. */
+  static at(address: string | URL, token?: string): Gateway {
+    if (!isFullAddress(address)) {
+      throw new FedbusError('options', `the gateway's address "${address}" must begin with https:// or http://`);
+    }
+    const url = reachableUrl(address);
+    return new Gateway(gatewayBase(url.href, url), token?.trim() ?? '');
+  }
+
+  model(run: string): Promise<SharedModel> {
+    return this.#get(`runs/${run}/model`, SharedModel);
+  }
+
+  /** Return which updates of visitors a round has counted. */
+  receipt(run: string, round: number): Promise<Receipt> {
+    return this.#get(`runs/${run}/receipts/${round}`, Receipt);
+  }
+
+  /** Return the files in a model's manifest, and which of them each engine needs. */
+  files(artifacts: Ref): Promise<Checked<typeof ManifestFiles>> {
+    return this.#get(`objects/${artifacts.sha256}`, ManifestFiles);
+  }
+
+  /** Return what a worker needs to read a run's model, and to convert examples for it. */
+  async sourceOf(run: string, artifacts: Ref): Promise<RunSource> {
+    const [table, scaling] = await Promise.all(
+      ['schema', 'standardisation'].map((part) => this.#get(`runs/${run}/${part}`, anything)),
+    );
+    return { url: this.url, token: this.token, run, artifacts, dataset: { table, scaling } };
+  }
+
+  /** Return the state of the gateway. Throws FedbusError if this page cannot train for it. */
+  async survey(): Promise<Survey> {
+    // Whatever answers at a wrong address does not get the token.
+    const info = await this.#get('client.json', ClientInfo, '').catch((error) => this.#explainSilence(error));
+    if (!info.protocols.includes(PROTOCOL_VERSION)) {
+      throw new FedbusError('version', `this package cannot train for fedbus ${info.version}`);
+    }
+    if (!info.origin_allowed) {
+      const hint = `Create a token for it: \`fedbus token create --role train --run NAME --origin ${origin}\`.`;
+      throw new FedbusError('origin_refused', `the gateway does not accept pages of ${origin}`, hint);
+    }
+    const { role, run } = await this.#get('me', Me);
+    if (role === 'watch') throw new FedbusError('role', 'this token may watch, but not train');
+    const isForOneRun = run !== null;
+    return { info, isForOneRun, ...(await this.runs(isForOneRun)) };
+  }
+
+  /** Return the part of a survey that changes as runs begin and end. */
+  async runs(isForOneRun: boolean): Promise<Pick<Survey, 'open' | 'only' | 'isOver'>> {
+    const lines = await this.#get('runs', list(RunLine));
+    const unfinished = lines.filter(isOpen);
+    const only = onlyOf(lines);
+    const open = unfinished.filter((line) => {
+      if (line.is_at_sites) return false;
+      return !line.has_visitors || only !== undefined;
+    });
+    return { open, only, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
+  }
+
+  #get<T>(path: string, check: Check<T>, token = this.token): Promise<T> {
+    const request = () => authorizedFetch(token)(this.url + path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    return readAnswer(request, check, path).catch(({ code, message }: GatewayError) => {
+      throw new FedbusError(code, message);
+    });
+  }
+
+  /** Throw the most helpful error for a gateway whose first request has failed. */
+  async #explainSilence({ code, message }: FedbusError): Promise<never> {
+    const name = 'local-network-access' as PermissionName;
+    const permission = await navigator.permissions?.query({ name }).catch(() => null);
+    if (code === 'unreachable' && permission?.state === 'denied') {
+      throw new FedbusError('local_network', `this page may not reach the local network, so perhaps not ${this.url}`);
+    }
+    if (code === 'host') throw new FedbusError(code, message, 'Or give the IP address of the gateway.');
+    throw new FedbusError('unreachable', `no gateway that serves client.js answers at ${this.url}`);
+  }
+}
+
+/** Return the run that a token means. Throws FedbusError if there is none, or several. */
+export function onlyRun({ only, isForOneRun }: Survey): RunLine {
+  if (only) return only;
+  throw isForOneRun
+    ? new FedbusError('no_run', "the token's run does not exist")
+    : new FedbusError('token', 'this needs a token for one run');
+}
