@@ -20,14 +20,14 @@ export async function loseDevice(objects: ObjectStore, task: Task, wasmFolder: s
   const options = { engines: engines(), wanted: 'ort-webgpu', wasmFolder, threads: 1, deviceGigabytes: undefined };
   const runner = new TaskRunner(options, objects, (event) => {
     events.push(event);
-    if (event.type === 'progress' && event.progress.phase === 'train')
+    if (event.type === 'progress' && event.progress.phase === 'train') {
       devices.splice(0).forEach((device) => device.destroy());
+    }
   });
   // The JSON of a task omits an empty state, which the page's client fills in when it reads the message.
   await runner.run('lease', { ...task, state: task.state ?? null });
   const last = events.at(-1)!;
-  return {
-    reasons: events.flatMap((event) => (event.type === 'ready' ? [event.reason] : [])),
-    last: last.type === 'done' ? { ...last, delta: [...new Float32Array(last.bytes.buffer)], bytes: null } : last,
-  };
+  const reasons = events.filter((event) => event.type === 'ready').map(({ reason }) => reason);
+  if (last.type !== 'done') return { reasons, last };
+  return { reasons, last: { ...last, delta: [...new Float32Array(last.bytes.buffer)], bytes: null } };
 }

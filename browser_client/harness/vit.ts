@@ -19,16 +19,21 @@ const CALLS = 3_000;
 
 /** Return the quantized rows, and all different results of each variant of the products. Rows get the scale 1. */
 async function products(rows: Uint8Array, panel: Uint8Array): Promise<object> {
-  const [atPanel, quantized, out, count] = [2 ** 16, 2 ** 17, 2 ** 18, rows.length / (4 * vit.BLOCK)];
+  // Addresses in the memory, far enough apart for the test's data. The rows begin at 0.
+  const atPanel = 2 ** 16;
+  const quantized = 2 ** 17;
+  const out = 2 ** 18;
+  const count = rows.length / (4 * vit.BLOCK);
   const memory = vit.newMemory(2 ** 19);
-  const [kernels, bytes] = [await vit.loadKernels(memory), new Int8Array(memory.buffer)];
+  const kernels = await vit.loadKernels(memory);
+  const bytes = new Int8Array(memory.buffer);
   bytes.set(rows);
   bytes.set(panel, atPanel);
   kernels.quantize(0, count, quantized, vit.ROW_BLOCK);
   const activations = Array.from({ length: count }, (_, row) => {
-    const at = quantized + row * vit.ROW_BLOCK;
-    new Float32Array(memory.buffer, at + vit.BLOCK, 1).fill(1);
-    return [...bytes.subarray(at, at + vit.BLOCK)];
+    const address = quantized + row * vit.ROW_BLOCK;
+    new Float32Array(memory.buffer, address + vit.BLOCK, 1).fill(1);
+    return [...bytes.subarray(address, address + vit.BLOCK)];
   });
   const sums = new Float32Array(memory.buffer, out, count * vit.PANEL);
   const resultsOf = (multiply: () => void): number[][] => {
@@ -36,7 +41,7 @@ async function products(rows: Uint8Array, panel: Uint8Array): Promise<object> {
     for (let call = 0; call < CALLS; call++) {
       sums.fill(0);
       multiply();
-      if (!results.at(-1)?.every((sum, at) => sum === sums[at])) results.push([...sums]);
+      if (!results.at(-1)?.every((sum, index) => sum === sums[index])) results.push([...sums]);
     }
     return results;
   };
@@ -49,6 +54,7 @@ async function products(rows: Uint8Array, panel: Uint8Array): Promise<object> {
   };
 }
 
+/** Return the features of the images, computed one by one and together on three threads, and the kernels' products. */
 export async function runVit(objects: ObjectStore, command: VitCommand): Promise<object> {
   const manifest = parseManifest(await objects.get(command.manifest));
   const file = await objects.get(manifest.files[VIT_PREFIX]!);
@@ -63,16 +69,19 @@ export async function runVit(objects: ObjectStore, command: VitCommand): Promise
       this.addEventListener('message', () => answers++);
     }
   };
-  const [single, threaded] = [await openVit(manifest, file, 1), await openVit(manifest, file, 3)];
+  const single = await openVit(manifest, file, 1);
+  const threaded = await openVit(manifest, file, 3);
   while (answers < 2) await new Promise((resolve) => setTimeout(resolve, 10));
   const features = [];
   for (const isThinned of [false, true]) {
     const alone: number[] = [];
-    for (let at = 0; at < pixels.length; at += size) {
-      alone.push(...(await single.run(pixels.subarray(at, at + size), 1, isThinned)));
+    for (let index = 0; index < pixels.length; index += size) {
+      alone.push(...(await single.run(pixels.subarray(index, index + size), 1, isThinned)));
     }
     features.push({ alone, together: [...(await threaded.run(pixels, count, isThinned))] });
   }
   await threaded.release();
-  return { features, answers, ...(await products(await objects.get(command.rows), await objects.get(command.panel))) };
+  const rows = await objects.get(command.rows);
+  const panel = await objects.get(command.panel);
+  return { features, answers, ...(await products(rows, panel)) };
 }

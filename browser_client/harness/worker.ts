@@ -8,7 +8,7 @@ import { type Ref, type Task, TaskSpec } from '../src/schemas/generated/protocol
 import { engines } from '../src/training/all_engines';
 import { choose } from '../src/training/choice';
 import type { Engine } from '../src/training/engine';
-import { FrozenLayers, nameLayers } from '../src/training/features';
+import { FrozenLayers, nameLayers } from '../src/training/frozen_layers';
 import { taskTypeOf } from '../src/training/kind';
 import { filesOf, offered, parseManifest } from '../src/training/manifest';
 import { runTask } from '../src/training/task';
@@ -147,10 +147,11 @@ async function cycle(
   return losses;
 }
 
-if (!servesAsThread())
+if (!servesAsThread()) {
   self.onmessage = (message: MessageEvent<HarnessCommand>) => {
     run(message.data).then(
       (result) => self.postMessage({ result }),
       (error: unknown) => self.postMessage({ error: String(error instanceof Error ? error.stack : error) }),
     );
   };
+}

@@ -11,6 +11,9 @@
  * Schwarz, the sum is at most 32,640. It may wrap around on the way.
  *
  * The instruction needs weights from 0 to 127, so they are stored plus 64. Sums start at -64 times their activations.
+ *
+ * The code of a tile is unrolled, so that each sum is a local variable: `b2` is the third vector of row b. `isWide` (16
+ * columns instead of 8) and `in32Bits` are constants at each call, so inlining removes their branches.
  */
 
 /** A block of one row has 128 activations, and then these values. The blocks of a tile's rows follow one another. */

@@ -1,5 +1,6 @@
 /**
- * The operators between the matrix products. Rows are float32, and their `width` in bytes is a multiple of 64.
+ * The operators of a Vision Transformer between its matrix products, in AssemblyScript with SIMD. A `usize` is an address
+ * or a number of bytes. Rows are float32, their `width` is a multiple of 64 bytes, and a `stride` leads to the next row.
  *
  * Loops take two neighbouring vectors at a time, which Chromium can join.
  */
@@ -109,6 +110,7 @@ function rounded(from: usize, factor: v128): v128 {
 /** Convert blocks of 128 values that follow one another into the form that `products.ts` describes. */
 export function quantize(from: usize, blocks: i32, to: usize, stride: usize): void {
   for (let block = 0; block < blocks; block++, to += stride) {
+    // 1. Choose a scale at which each value fits into 8 bits, and each of the two sums into 16.
     let largest = f32x4.splat(1e-18), left = f32x4.splat(0), right = left;
     for (let at = from; at < from + 512; at += 32) {
       const first = v128.load(at), second = v128.load(at, 16);
@@ -119,12 +121,14 @@ export function quantize(from: usize, blocks: i32, to: usize, stride: usize): vo
     const squares = f32x4.add(left, right);
     const length = sqrt<f32>(largestOf(f32x4.add(squares, swapped(squares))));
     const scale = max<f32>(largestOf(largest) / 127, length / LONGEST), factor = f32x4.splat(1 / scale);
+    // 2. Round the values, and add them up.
     let sums = i16x8.splat(0);
     for (let at = to; at < to + SCALE; at += 16, from += 64) {
       const first = rounded(from, factor), second = rounded(from + 32, factor);
       sums = i16x8.add(sums, i16x8.add(first, second));
       v128.store(at, i8x16.narrow_i16x8_s(first, second));
     }
+    // 3. Store the starts of the sums, which cancel the 64 that was added to each weight.
     const starts = i32x4.dot_i16x8_s(sums, i16x8.splat(-64));
     const ofFirstTwo = i32x4.extract_lane(starts, 0) + i32x4.extract_lane(starts, 2);
     const ofOtherTwo = i32x4.extract_lane(starts, 1) + i32x4.extract_lane(starts, 3);
@@ -173,8 +177,10 @@ function powerOfTwo(value: v128): v128 {
 export function exponentials(rows: usize, count: i32, width: usize, used: u32, scale: f32, factors: usize): void {
   const factor = f32x4.splat(scale * Mathf.LOG2E);
   for (let row = 0; row < count; row++, rows += width, factors += 4) {
+    // Pad the row to a multiple of eight values.
     const end = rows + ((used + 7) & ~7) * 4;
     for (let at = rows + used * 4; at < end; at += 4) store<f32>(at, -Infinity);
+    // Subtracting the largest value keeps the powers from overflowing.
     let top = v128.load(rows), sums = f32x4.splat(0);
     for (let at = rows; at < end; at += 32) top = f32x4.pmax(top, f32x4.pmax(v128.load(at), v128.load(at, 16)));
     top = f32x4.splat(largestOf(top));

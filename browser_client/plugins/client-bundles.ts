@@ -1,6 +1,6 @@
 /**
  * Builds the modules of fedbus-client into the folder of the page, beside the engines' files. Each is one file, whose
- * name has no hash, so that other sites can link to it and their bundlers can copy it.
+ * name has no hash, so that other websites can link to it and their bundlers can copy it.
  */
 import { join } from 'node:path';
 import { build, type Plugin } from 'vite';
@@ -28,8 +28,10 @@ async function bundle(fileName: string, source: string, outDir: string): Promise
     enforce: 'pre',
     async resolveId(id, importer) {
       const resolved = importer === undefined ? null : await this.resolve(id, importer);
-      const [other] = Object.entries(BUNDLES).find(([, path]) => join(SOURCES, path) === resolved?.id) ?? [];
-      return other === undefined ? resolved : { id: `./${other}`, external: true };
+      for (const [otherFile, otherSource] of Object.entries(BUNDLES)) {
+        if (join(SOURCES, otherSource) === resolved?.id) return { id: `./${otherFile}`, external: true };
+      }
+      return resolved;
     },
   };
   await build({
@@ -43,7 +45,7 @@ async function bundle(fileName: string, source: string, outDir: string): Promise
       outDir,
       emptyOutDir: false,
       reportCompressedSize: false,
-      // `importScripts` needs a classic script, whose names must not collide with those of the site's service worker.
+      // `importScripts` needs a classic script, whose names must not collide with those of the website's service worker.
       lib: { entry, formats: [fileName === 'client-sw.js' ? 'iife' : 'es'], name: 'fedbus', fileName: () => fileName },
       rolldownOptions: {
         output: { codeSplitting: false, minify: true, comments: false },

@@ -36,6 +36,7 @@ const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
  */
 export function declarations(folder: string, entries: readonly string[]): Map<string, string> {
   const files = new Map(entries.map((path) => [path, '']));
+  // The loop also visits the files that it adds to the map.
   for (const path of files.keys()) {
     const text = read(folder, path).replace(SPECIFIER, (specifier) => {
       if (!specifier.startsWith('.')) throw new Error(`the public types in ${path} must not depend on ${specifier}`);

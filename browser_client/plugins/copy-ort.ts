@@ -22,7 +22,7 @@ export function ortFolder(name: keyof typeof FILES): string {
   return dirname(createRequire(import.meta.url).resolve(name));
 }
 
-/** Emit the files under their own names without a hash, because pages of other sites load them too. */
+/** Emit the files under their own names without a hash, because pages of other origins load them too. */
 export function copyOrtPlugin(): Plugin {
   return {
     name: 'fedbus:copy-ort',

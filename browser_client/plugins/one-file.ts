@@ -36,7 +36,9 @@ export function oneFilePlugin(needsWasm: boolean): Plugin {
               `</title>\n    <meta http-equiv="Content-Security-Policy" content="${policy}" />\n    <style>${style}</style>`,
           )
           .replace('</body>', () => `  <script type="module">${script}</script>\n  </body>`);
-        for (const file of files) if (file !== page) delete bundle[file.fileName];
+        for (const file of files) {
+          if (file !== page) delete bundle[file.fileName];
+        }
       },
     },
   };

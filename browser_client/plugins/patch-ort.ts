@@ -23,10 +23,15 @@ export const SMALLER_MEMORY = {
 /** The files that create the memory: the loader of each binary, and the bundle in a lesson's kept model. */
 const WITH_MEMORY = /(simd-threaded(\.asyncify)?|ort\.wasm\.bundle\.min)\.mjs$/;
 
+function replacementsFor(file: string): typeof REPLACEMENTS {
+  if (file.endsWith(PATCHED_FILE)) return REPLACEMENTS;
+  if (WITH_MEMORY.test(file)) return [SMALLER_MEMORY];
+  return [];
+}
+
 /** Return a file's code with its patches, if it has any. Throws if a patched text does not occur exactly once. */
 export function patchOrt(code: string, file: string): string {
-  const replacements = file.endsWith(PATCHED_FILE) ? REPLACEMENTS : WITH_MEMORY.test(file) ? [SMALLER_MEMORY] : [];
-  return replacements.reduce((patched, { from, to }) => {
+  return replacementsFor(file).reduce((patched, { from, to }) => {
     const found = patched.split(from).length - 1;
     if (found !== 1) {
       throw new Error(

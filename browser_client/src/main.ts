@@ -11,8 +11,9 @@ const settings = readSettings({
   random: Math.random,
 });
 // Remove the token from the address bar, so that a copied link does not contain it.
-if (settings.address !== location.hash)
+if (settings.address !== location.hash) {
   history.replaceState(null, '', settings.address || location.pathname + location.search);
+}
 // Earlier versions of the page left a cache without a size limit on the device.
 void deleteUnboundedCache();
 

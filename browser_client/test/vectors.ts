@@ -1,6 +1,6 @@
 /** Reads the test vectors that tests/vectors/make_vectors.py writes, and creates shards. */
 import { readFileSync } from 'node:fs';
-import type { Images } from '../src/training/safetensors';
+import type { Images } from '../src/training/shards';
 
 export function vectors<T>(name: string): T {
   return JSON.parse(readFileSync(new URL(`../../tests/vectors/${name}.json`, import.meta.url), 'utf-8')) as T;

@@ -62,7 +62,7 @@ function errorOf(status: number, body: string): GatewayError {
   // The gateway never sends these statuses. They come from a proxy, with a page of HTML.
   if (status === 502 || status === 504) return new GatewayError('unreachable', 'The proxy cannot reach the gateway.');
   const match = /^(.*?)\s*\[([a-z_]+)\]\s*$/s.exec(body);
-  return match === null
-    ? new GatewayError(`status_${status}`, body.trim() || `status ${status}`)
-    : new GatewayError(match[2]!, match[1]!);
+  if (match === null) return new GatewayError(`status_${status}`, body.trim() || `status ${status}`);
+  const [, message, code] = match;
+  return new GatewayError(code!, message!);
 }

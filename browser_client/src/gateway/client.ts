@@ -1,6 +1,9 @@
 /**
- * The client's state machine: requests tasks, has them trained, uploads the updates, and resumes after a lost
- * connection.
+ * The state machine of a browser client, between a `Connection` to the gateway and a `Trainer` in a worker.
+ *
+ * The client sends `ready`, and the gateway assigns a task under a lease: a token that holds the task for this client
+ * until it ends or is revoked. A task goes from `queued` through `training` to `uploading`. After a lost connection, the
+ * gateway's `welcome` lists the leases that still hold. Events end in `#proceed`, which takes the next step.
  */
 import type { Terms } from '../privacy/policy';
 import { ERROR_CODES, MAX_REASON, NO_FAULT } from '../schemas/generated/constants';
@@ -210,7 +213,9 @@ export class Client {
 
   #onWelcome(welcome: Welcome): void {
     if (this.view.problem.startsWith('proxy: ')) this.view.problem = '';
-    for (const lease of [...this.#tasks.keys()]) if (!welcome.resumed.includes(lease)) this.#drop(lease);
+    for (const lease of [...this.#tasks.keys()]) {
+      if (!welcome.resumed.includes(lease)) this.#drop(lease);
+    }
     for (const { upload } of this.#tasks.values()) upload?.begin(this.#connection);
     this.#proceed();
   }
@@ -278,28 +283,38 @@ export class Client {
   #onTrainerEvent(event: TrainerEvent): void {
     // A download that has failed does not report its end.
     if (event.type === 'failed' || event.type === 'no.guess') this.view.download = null;
-    if (event.type === 'ready') {
-      this.view.engine = event.engine;
-      this.view.engineReason = event.reason;
-    } else if (event.type === 'measured') {
-      this.view.speed = event.speed;
-      this.view.speedReason = event.reason;
-      this.#connect();
-    } else if (event.type === 'unable') {
-      this.#fail(event.reason);
-    } else if (event.type === 'guessed') {
-      this.view.guesses = event;
-    } else if (event.type === 'no.guess') {
-      this.view.problem = event.reason;
-    } else if (event.type === 'own.unused') {
-      this.view.ownProblem = event.reason;
-    } else if (event.type === 'policy') {
-      this.#reconsider();
-    } else if (event.type === 'download') {
-      this.view.download = event.loaded < event.ref.size ? { loaded: event.loaded, size: event.ref.size } : null;
-    } else {
-      const task = this.#tasks.get(event.lease);
-      if (task !== undefined) this.#onTaskEvent(task, event);
+    switch (event.type) {
+      case 'ready':
+        this.view.engine = event.engine;
+        this.view.engineReason = event.reason;
+        break;
+      case 'measured':
+        this.view.speed = event.speed;
+        this.view.speedReason = event.reason;
+        this.#connect();
+        break;
+      case 'unable':
+        this.#fail(event.reason);
+        break;
+      case 'guessed':
+        this.view.guesses = event;
+        break;
+      case 'no.guess':
+        this.view.problem = event.reason;
+        break;
+      case 'own.unused':
+        this.view.ownProblem = event.reason;
+        break;
+      case 'policy':
+        this.#reconsider();
+        break;
+      case 'download':
+        this.view.download = event.loaded < event.ref.size ? { loaded: event.loaded, size: event.ref.size } : null;
+        break;
+      default: {
+        const task = this.#tasks.get(event.lease);
+        if (task !== undefined) this.#onTaskEvent(task, event);
+      }
     }
     this.#proceed();
   }
@@ -332,9 +347,11 @@ export class Client {
       case 'failed':
         this.#consecutiveFailures += 1;
         this.#returnTask(task, event.isMasked ? MASKED_FAILURE : event.reason);
-        if (this.#consecutiveFailures >= MAX_CONSECUTIVE_FAILURES)
+        if (this.#consecutiveFailures >= MAX_CONSECUTIVE_FAILURES) {
           this.#fail(`${MAX_CONSECUTIVE_FAILURES} tasks failed: ${event.reason}`);
-        else this.view.problem = event.reason;
+        } else {
+          this.view.problem = event.reason;
+        }
         break;
     }
   }
@@ -377,21 +394,29 @@ export class Client {
   /** Start the next queued task and request another one, if possible. Then update the view. */
   #proceed(): void {
     const tasks = [...this.#tasks.values()];
+    this.#trainNext(tasks);
+    this.#requestTask(tasks);
+    this.view.current = tasks.find(({ stage }) => stage === 'training') ?? null;
+    this.#updateShown();
+    this.view.uploads = tasks.flatMap(({ upload }) => upload ?? []);
+    this.onChange();
+  }
+
+  #trainNext(tasks: readonly ActiveTask[]): void {
     const next = tasks.find(({ stage }) => stage === 'queued');
-    if (next !== undefined && this.view.running && !tasks.some(({ stage }) => stage === 'training')) {
-      next.stage = 'training';
-      this.trainer.post({ type: 'run', lease: next.lease, task: next.task });
-    }
+    const isTraining = tasks.some(({ stage }) => stage === 'training');
+    if (next === undefined || isTraining || !this.view.running) return;
+    next.stage = 'training';
+    this.trainer.post({ type: 'run', lease: next.lease, task: next.task });
+  }
+
+  #requestTask(tasks: readonly ActiveTask[]): void {
     const untrained = tasks.filter(({ stage }) => stage !== 'uploading').length;
     const hasRoom = untrained < MAX_UNTRAINED_TASKS && tasks.length < this.#maxTasks;
     if (this.view.running && hasRoom && !this.#isTaskRequested && this.#connection.state === 'open') {
       this.#isTaskRequested = true;
       this.#connection.send({ type: 'ready' });
     }
-    this.view.current = tasks.find(({ stage }) => stage === 'training') ?? null;
-    this.#updateShown();
-    this.view.uploads = tasks.flatMap(({ upload }) => upload ?? []);
-    this.onChange();
   }
 
   /**
@@ -401,8 +426,8 @@ export class Client {
   #updateShown(): void {
     const { shown } = this.view;
     if (shown === null || shown === this.#lastAccepted || this.#tasks.get(shown.lease) === shown) return;
-    this.view.shown =
-      [...this.#tasks.values()].filter(({ contents }) => contents !== null).at(-1) ?? this.#lastAccepted;
+    const loaded = [...this.#tasks.values()].filter(({ contents }) => contents !== null);
+    this.view.shown = loaded.at(-1) ?? this.#lastAccepted;
   }
 
   /**
@@ -422,11 +447,14 @@ export class Client {
 
   #stopTraining(reason: string): void {
     this.view.running = false;
-    for (const task of [...this.#tasks.values()]) if (task.stage === 'queued') this.#returnTask(task, reason);
+    for (const task of [...this.#tasks.values()]) {
+      if (task.stage === 'queued') this.#returnTask(task, reason);
+    }
   }
 
   #findUpload(number: number): Upload | undefined {
-    return [...this.#tasks.values()].find(({ upload }) => upload?.number === number)?.upload ?? undefined;
+    const task = [...this.#tasks.values()].find(({ upload }) => upload?.number === number);
+    return task?.upload ?? undefined;
   }
 
   #fail(problem: string): void {

@@ -59,6 +59,7 @@ export class Connection implements UploadChannel {
   #attempt = 0;
   /** Attempts in a row in which the WebSocket did not open although the gateway answered over HTTP. */
   #blocked = 0;
+  /** When the handshake times out, or in the state `waiting` when the next attempt is due. */
   #deadline = 0;
   #lastSent = 0;
   #lastReceived = 0;
@@ -116,7 +117,8 @@ export class Connection implements UploadChannel {
     this.#welcome = null;
     this.#deadline = this.#now() + HANDSHAKE_TIMEOUT_MS;
     this.#setState('connecting');
-    const socket = (this.options.open ?? ((url) => new WebSocket(url)))(this.options.url);
+    const { url, open } = this.options;
+    const socket = open ? open(url) : new WebSocket(url);
     this.#socket = socket;
     socket.binaryType = 'arraybuffer';
     let hasOpened = false;
@@ -127,25 +129,7 @@ export class Connection implements UploadChannel {
     socket.onopen = () => {
       hasOpened = true;
       this.#blocked = 0;
-      const { token, client } = this.options;
-      const [engine, resume, speed] = [this.options.engine(), this.options.resume(), this.options.speed()];
-      const about = {
-        token,
-        client,
-        engine,
-        resume,
-        speed,
-        methods: true,
-        protection: true,
-        class_sums: true,
-      } as const;
-      const hello: ClientMessage = {
-        type: 'hello',
-        protocol: PROTOCOL_VERSION,
-        ...about,
-        ...(this.options.isVisitor && { visitor: true }),
-      };
-      this.#transmit(JSON.stringify(hello, this.options.helloFields?.slice()));
+      this.#sendHello();
     };
     socket.onmessage = (event: MessageEvent) => this.#receive(event.data);
     socket.onclose = ({ code }: CloseEvent) => {
@@ -154,6 +138,26 @@ export class Connection implements UploadChannel {
       onLost();
     };
     socket.onerror = onLost;
+  }
+
+  #sendHello(): void {
+    const { options } = this;
+    const hello: ClientMessage = {
+      type: 'hello',
+      protocol: PROTOCOL_VERSION,
+      token: options.token,
+      client: options.client,
+      engine: options.engine(),
+      resume: options.resume(),
+      speed: options.speed(),
+      // Earlier clients lack these three abilities, and get no tasks that need them.
+      methods: true,
+      protection: true,
+      class_sums: true,
+      ...(options.isVisitor && { visitor: true }),
+    };
+    // With a list of names, `stringify` writes only those fields.
+    this.#transmit(JSON.stringify(hello, options.helloFields?.slice()));
   }
 
   /**
@@ -207,7 +211,8 @@ export class Connection implements UploadChannel {
     const maxDelay = Math.min(MAX_DELAY_MS, FIRST_DELAY_MS * 2 ** this.#attempt);
     this.#attempt += 1;
     // Jitter: clients that were disconnected together should not reconnect together.
-    this.#deadline = this.#now() + maxDelay * (0.5 + 0.5 * (this.options.random ?? Math.random)());
+    const { random = Math.random } = this.options;
+    this.#deadline = this.#now() + maxDelay * (0.5 + 0.5 * random());
     this.#setState('waiting');
   }
 
@@ -225,6 +230,7 @@ export class Connection implements UploadChannel {
   }
 
   #now(): number {
-    return (this.options.now ?? (() => performance.now()))();
+    const { now } = this.options;
+    return now ? now() : performance.now();
   }
 }

@@ -21,13 +21,16 @@ export function feedsInTurn<T extends Pick<RunFeed, 'isOpen' | 'isCaughtUp' | 'o
   wanted: readonly T[],
   now: number,
 ): readonly T[] {
-  const isInTurn = ({ isOpen, isCaughtUp, openedAt }: T): boolean =>
-    isOpen && (!isCaughtUp || now < openedAt + TURN_MS);
+  const isInTurn = ({ isOpen, isCaughtUp, openedAt }: T): boolean => {
+    if (!isOpen) return false;
+    return !isCaughtUp || now < openedAt + TURN_MS;
+  };
   // The feed that has been closed for longest comes first.
-  const others = wanted
-    .filter((feed) => !isInTurn(feed))
-    .sort((a, b) => Number(a.isOpen) - Number(b.isOpen) || a.openedAt - b.openedAt);
-  return [...wanted.filter(isInTurn), ...others].slice(0, MAX_FEEDS);
+  const others = wanted.filter((feed) => !isInTurn(feed));
+  others.sort((first, second) => first.openedAt - second.openedAt);
+  const closed = others.filter(({ isOpen }) => !isOpen);
+  const pastTheirTurn = others.filter(({ isOpen }) => isOpen);
+  return [...wanted.filter(isInTurn), ...closed, ...pastTheirTurn].slice(0, MAX_FEEDS);
 }
 
 export class RunFeed {

@@ -1,4 +1,7 @@
-/** Keeps objects in the browser's Cache Storage, within limits that all tabs share. */
+/**
+ * Keeps objects in the browser's Cache Storage, within limits that all tabs share. An object is an immutable file, such as
+ * a model or a user's examples, which is identified by its digest. `ObjectStore` looks here before it downloads one.
+ */
 import type { Ref } from '../schemas/generated/protocol';
 
 const CACHE_NAME = 'fedbus-objects-2';
@@ -43,8 +46,12 @@ export function planEviction<T extends CachedObject>(
   const isOutdated = ({ modelOf }: T): boolean => modelOf !== null && modelOf === incoming.modelOf;
   const evicted = free.filter(isOutdated);
   const fits = sizeOf(cached) - sizeOf(free) + incoming.size <= maxBytes;
-  let bytes = sizeOf(cached) - sizeOf(evicted) + (fits ? incoming.size : 0);
-  let count = cached.length - evicted.length + (fits ? 1 : 0);
+  let bytes = sizeOf(cached) - sizeOf(evicted);
+  let count = cached.length - evicted.length;
+  if (fits) {
+    bytes += incoming.size;
+    count += 1;
+  }
   for (const object of free) {
     if (bytes <= maxBytes && count <= MAX_OBJECTS) break;
     if (isOutdated(object)) continue;
@@ -128,7 +135,9 @@ export class ObjectCache {
       await write();
     } catch {
       // The disk is full, or the quota is below the estimate. Chromium can report 10 GiB as free when they are not.
-      for (const entry of cached) if (!needed.has(entry.sha256)) await this.store.delete(entry.url);
+      for (const entry of cached) {
+        if (!needed.has(entry.sha256)) await this.store.delete(entry.url);
+      }
       await write();
     }
     return true;

@@ -85,7 +85,7 @@ class StoredFeatures implements FeatureCache {
       const isComplete = completion(change);
       await Promise.all([isComplete, this.#change(change, features, maxBytes)]);
     } catch {
-      // The disk is full, or the user has deleted the site's data.
+      // The disk is full, or the user has deleted the website's data.
     }
   }
 
@@ -95,7 +95,8 @@ class StoredFeatures implements FeatureCache {
   }
 
   async #change(change: IDBTransaction, features: readonly NamedFeatures[], maxBytes: number): Promise<void> {
-    const [stored, total] = [change.objectStore(FEATURE_STORE), change.objectStore(TOTAL_STORE)];
+    const stored = change.objectStore(FEATURE_STORE);
+    const total = change.objectStore(TOTAL_STORE);
     let bytes = (await resultOf<number | undefined>(total.get(TOTAL_STORE))) ?? 0;
     for (const { name, values } of features) {
       // Another tab may have computed the same features.

@@ -110,12 +110,14 @@ export class ObjectStore {
         cache: this.#isCaching ? 'no-store' : 'default',
         signal: stalled.signal,
       });
-      if ([401, 403, 404].includes(response.status))
+      if ([401, 403, 404].includes(response.status)) {
         throw new ObjectError(
           'object_missing',
           `the gateway did not provide object ${partial.ref.sha256} (${response.status})`,
         );
+      }
       if (!response.ok || response.body === null) return;
+      // A server that ignores the range sends the object from its start.
       if (response.status !== 206) partial.loaded = 0;
       const reader = response.body.getReader();
       for (let part = await reader.read(); !part.done; part = await reader.read()) {

@@ -1,5 +1,5 @@
 /** Starts the package's workers, wherever its files are served from: the website, a bundler's folder or a gateway. */
-import { threadCounts } from '../tab/settings';
+import { threadCounts } from '../tab/thread_counts';
 import type { EngineSettings } from '../training/trainer';
 import type { Device, Env } from './api';
 import { FedbusError } from './errors';

@@ -2,6 +2,7 @@
  * Reads a gateway's HTTP paths for `Client` and `Model.shared`. These requests contain the token, but nothing about the
  * visitor or their device, so they need no consent.
  */
+import { gatewayBase } from '../gateway/address';
 import { type GatewayError, isOpen, Me, readAnswer } from '../gateway/answers';
 import { authorizedFetch } from '../objects/requests';
 import {
@@ -19,7 +20,6 @@ import {
 import { PROTOCOL_VERSION } from '../schemas/generated/constants';
 import { ClientInfo, Receipt, SharedModel } from '../schemas/generated/gateway';
 import { Ref, SignedStatement } from '../schemas/generated/protocol';
-import { gatewayBase } from '../tab/settings';
 import { isFullAddress, reachableUrl } from './address';
 import { FedbusError } from './errors';
 import { onlyOf } from './only_run';

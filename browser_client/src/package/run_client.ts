@@ -120,8 +120,8 @@ export class Client {
       const survey = await this.#surveyForAnswer();
       const visitor = await this.#visitorOf(survey);
       if (survey.isOver) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
-      const { noun, each } = await convertForRun('convertEach', sent, this.#gateway(), onlyRun(survey));
-      const isKept = await visitor.add(noun, each, survey.open);
+      const { noun, keepables } = await convertForRun('convertEach', sent, this.#gateway(), onlyRun(survey));
+      const isKept = await visitor.add(noun, keepables, survey.open);
       if (!isKept) return false;
       // A client that has started before the run is waiting for tasks with the server's examples.
       if (this.#tab !== null) this.#end('idle');

@@ -78,7 +78,9 @@ function withHeaders(response: Response, more: object): Response {
   // A script can neither read nor copy a redirect or an error.
   if (response.status === 0) return response;
   const headers = new Headers(response.headers);
-  for (const [name, value] of Object.entries(more)) if (!headers.has(name)) headers.set(name, value);
+  for (const [name, value] of Object.entries(more)) {
+    if (!headers.has(name)) headers.set(name, value);
+  }
   return new Response(response.body, { status: response.status, statusText: response.statusText, headers });
 }
 

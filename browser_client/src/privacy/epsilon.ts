@@ -1,4 +1,9 @@
-/** Computes the ε of a run's terms at the default δ. agents/core/privacy/accounting.py explains the formula. */
+/**
+ * Computes the ε of differential privacy that a protected run gives one user, at the default δ.
+ *
+ * k rounds with the noise multiplier σ are one Gaussian mechanism with mu = √k / σ, for which
+ * δ(ε) = Φ(mu / 2 - ε / mu) - exp(ε) Φ(-mu / 2 - ε / mu). A bisection inverts this. See agents/core/privacy/accounting.py.
+ */
 import { DEFAULT_DELTA } from '../schemas/generated/constants';
 import type { Terms } from './policy';
 
@@ -18,10 +23,12 @@ function millsRatio(x: number): number {
 export function epsilonOf(terms: Pick<Terms, 'noise' | 'max_participations'>, distance: 1 | 2): number {
   const mu = (distance * Math.sqrt(terms.max_participations)) / terms.noise;
   // Search x = ε / mu - mu / 2, for which no term overflows. It is above 1 unless ε is below 0.001.
-  let [low, high] = [1, 9];
+  let low = 1;
+  let high = 9;
   while (high - low > 1e-12) {
     const x = (low + high) / 2;
-    const delta = (Math.exp((-x * x) / 2) / Math.sqrt(2 * Math.PI)) * (millsRatio(x) - millsRatio(x + mu));
+    const density = Math.exp((-x * x) / 2) / Math.sqrt(2 * Math.PI);
+    const delta = density * (millsRatio(x) - millsRatio(x + mu));
     if (delta > DEFAULT_DELTA) low = x;
     else high = x;
   }

@@ -1,6 +1,8 @@
 /**
  * Converts an update to integers and masks them. The bytes are identical to those of agents/core/privacy/masks.py, which
  * describes the format. A 64-bit integer is two 32-bit words here, the low one first, because BigInt is slow.
+ *
+ * A report of three values follows the update: whether it needed no clipping, the accuracy, and the loss.
  */
 
 export type Integers = Uint32Array<ArrayBuffer>;
@@ -27,23 +29,24 @@ const WORDS_PER_AES_BLOCK = 4;
  */
 export function toIntegers(delta: Float32Array, clipNorm: number, accuracy: number, loss: number): Integers {
   let squares = 0;
-  for (let at = 0; at < delta.length; at++) squares += delta[at]! * delta[at]!;
+  for (let index = 0; index < delta.length; index++) squares += delta[index]! * delta[index]!;
   const norm = Math.sqrt(squares);
   const values = new Float64Array(delta.length + 3);
   if (Number.isFinite(norm)) {
     const factor = norm <= clipNorm ? 1 : float32Below(clipNorm / norm);
-    for (let at = 0; at < delta.length; at++) values[at] = Math.fround(delta[at]! * factor) * UPDATE_SCALE;
+    for (let index = 0; index < delta.length; index++) {
+      values[index] = Math.fround(delta[index]! * factor) * UPDATE_SCALE;
+    }
   }
-  const report = [Number(norm <= clipNorm), accuracy, Number.isFinite(norm) ? loss : 1];
+  const unclipped = norm <= clipNorm ? 1 : 0;
+  const reportedLoss = Number.isFinite(norm) ? loss : 1;
   const limited = (share: number): number => (share > 0 ? Math.min(share, 1) : 0);
-  values.set(
-    report.map((share) => (limited(share) - 0.5) * clipNorm * REPORT_SCALE),
-    delta.length,
-  );
+  const report = [unclipped, accuracy, reportedLoss].map((share) => (limited(share) - 0.5) * clipNorm * REPORT_SCALE);
+  values.set(report, delta.length);
   const words = new Uint32Array(values.buffer);
-  for (let at = 0; at < values.length; at++) {
-    values[at]! += ROUNDER;
-    words[2 * at + 1]! -= ROUNDER_HIGH_WORD;
+  for (let index = 0; index < values.length; index++) {
+    values[index]! += ROUNDER;
+    words[2 * index + 1]! -= ROUNDER_HIGH_WORD;
   }
   return words;
 }
@@ -65,10 +68,11 @@ export async function addMask(words: Integers, seed: Uint8Array<ArrayBuffer>): P
     counter.setBigUint64(8, BigInt(start / WORDS_PER_AES_BLOCK));
     const cipher = { name: 'AES-CTR', counter, length: 64 };
     const mask = new Uint32Array(await crypto.subtle.encrypt(cipher, key, zeros.subarray(0, part.length)));
-    for (let at = 0; at < part.length; at += 2) {
-      const low = part[at]! + mask[at]!;
-      part[at] = low;
-      part[at + 1]! += mask[at + 1]! + (low > 0xffff_ffff ? 1 : 0);
+    for (let index = 0; index < part.length; index += 2) {
+      const low = part[index]! + mask[index]!;
+      part[index] = low;
+      const carry = low > 0xffff_ffff ? 1 : 0;
+      part[index + 1]! += mask[index + 1]! + carry;
     }
   }
 }

@@ -1,4 +1,7 @@
-/** Reads what the helpers of a run promise. statements.ts verifies their signatures, which needs much more code. */
+/**
+ * Reads the terms of a protected run from the statements of its helpers, the parties that hold the keys of the masks.
+ * The caller chooses whether signatures are verified, because that needs much more code (statements.ts).
+ */
 import { CheckError, parseJson } from '../schemas/checks';
 import type { RunLine } from '../schemas/generated/gateway';
 import { type SignedStatement, Statement } from '../schemas/generated/protocol';
@@ -28,15 +31,15 @@ export function readStatement({ statement }: Pick<SignedStatement, 'statement'>)
 export function termsOf(run: string, signed: readonly SignedStatement[], read: Read): Terms {
   const helpers: Helper[] = [];
   let agreed: Omit<Terms, 'helpers'> | null = null;
-  for (const each of signed) {
-    const { helper: name, seal_key: sealKey, ...promised } = read(each);
+  for (const statement of signed) {
+    const { helper: name, seal_key: sealKey, ...promised } = read(statement);
     if (promised.run !== run) throw new RefusalError(`the statement of the helper ${name} is for another run`);
     if (helpers.some((helper) => helper.name === name)) throw new RefusalError(`the helper ${name} is named twice`);
     agreed ??= promised;
     if (JSON.stringify(promised) !== JSON.stringify(agreed)) {
       throw new RefusalError(`the helpers ${helpers[0]!.name} and ${name} promise different things`);
     }
-    helpers.push({ name, key: each.key, sealKey });
+    helpers.push({ name, key: statement.key, sealKey });
   }
   if (agreed === null) throw new RefusalError('the run has no helper');
   return { ...agreed, helpers };

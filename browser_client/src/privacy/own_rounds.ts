@@ -1,6 +1,6 @@
 /**
- * Limits how often a person's own examples count in a protected run. Helpers count by user name, but a device gets tasks
- * under many names. So the device counts, too.
+ * Limits how often a person's own examples count in a protected run, so that the run's ε holds for them. The helpers, who
+ * unmask the sums, count by user name, but a device gets tasks under many names. So the device counts, too.
  *
  * The rounds are in IndexedDB, whose transactions take turns across tabs. Two tabs can both read an old value from
  * localStorage.
@@ -20,7 +20,8 @@ export type Claim = 'granted' | 'too_close' | 'spent';
  */
 export function decideClaim(used: readonly number[], round: number, terms: Terms): Claim {
   if (used.length >= terms.max_participations) return 'spent';
-  return used.some((other) => Math.abs(other - round) <= terms.max_staleness) ? 'too_close' : 'granted';
+  const isTooClose = used.some((other) => Math.abs(other - round) <= terms.max_staleness);
+  return isTooClose ? 'too_close' : 'granted';
 }
 
 /** Decide on a round, and record it on the disk if it is granted. Rejects if the browser cannot store it. */

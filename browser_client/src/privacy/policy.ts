@@ -1,4 +1,9 @@
-/** Decides whether a client takes part in a run. It relies only on what helpers have signed, and on its own policy. */
+/**
+ * Decides whether a client takes part in a run, by comparing the run's `Terms` with the client's `Policy`.
+ *
+ * In a protected run, updates are masked, and only all helpers together can unmask a sum. Each helper signs the terms
+ * under which it does so. A plain run has no masks, and so no terms. Nothing that the gateway merely claims is relied on.
+ */
 import { DEFAULT_MIN_USERS, DEFAULT_NOISE, OWN_HELPER } from '../schemas/generated/constants';
 import type { Statement } from '../schemas/generated/protocol';
 
@@ -74,7 +79,7 @@ export const outsideHelpers = ({ helpers }: Terms): readonly Helper[] =>
 
 /** Return the outside helpers whose name is known with another key. */
 export const withChangedKeys = (terms: Terms, known: Keys): readonly Helper[] =>
-  outsideHelpers(terms).filter(({ name, key }) => (known.get(name) ?? key) !== key);
+  outsideHelpers(terms).filter(({ name, key }) => known.has(name) && known.get(name) !== key);
 
 /**
  * Return why a protected run is too weak for a person's own examples, or null. Weaker runs are for simulated users.
@@ -87,7 +92,10 @@ export function whyTooWeak(terms: Terms, sendsClassSums = false): string | null 
 
 /** Return whether two runs have the same terms and the same helpers, in any order. */
 export function isSameTerms(first: Terms | null, second: Terms | null): boolean {
-  const asText = (terms: Terms | null): string =>
-    JSON.stringify(terms && { ...terms, helpers: terms.helpers.map((helper) => JSON.stringify(helper)).sort() });
+  const asText = (terms: Terms | null): string => {
+    if (terms === null) return '';
+    const helpers = terms.helpers.map((helper) => JSON.stringify(helper)).sort();
+    return JSON.stringify({ ...terms, helpers });
+  };
   return asText(first) === asText(second);
 }

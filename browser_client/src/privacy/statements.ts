@@ -1,4 +1,7 @@
-/** Verifies the signed statements of helpers, as agents/core/privacy/client_rules.py does. */
+/**
+ * Verifies the terms of a protected run before a client trains for it, as agents/core/privacy/client_rules.py does. Each
+ * helper, a party that holds keys of the masks, has signed a statement of the terms under which it unmasks a sum.
+ */
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { fromBase64Url } from '../schemas/bytes';
 import { MAX_CLIP_NORM, MIN_CLIP_NORM } from '../schemas/generated/constants';
@@ -31,7 +34,8 @@ export function termsOfTask(
   if (spec.run !== task.run || spec.round !== task.round) {
     throw new RefusalError("the task's settings are those of another round");
   }
-  if (spec.has_control || spec.personal.length > 0 || spec.ditto > 0) {
+  const asksForState = spec.has_control || spec.personal.length > 0 || spec.ditto > 0;
+  if (asksForState) {
     throw new RefusalError("the run asks for the user's state, which no mask would hide");
   }
   if (clip_norm < MIN_CLIP_NORM || clip_norm > MAX_CLIP_NORM) {

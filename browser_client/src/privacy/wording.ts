@@ -30,8 +30,9 @@ export function explain(offer: Offer, policy: Policy, own: string | null): Wordi
   const only = (...summary: string[]): Wording => ({ ...NOTHING, summary });
   switch (offer.state) {
     case 'no run':
-      if (own !== null)
+      if (own !== null) {
         return only(`Your ${own} are used for a run only after you have seen its terms here and agreed.`);
+      }
       return only(
         'There is no active run for this tab. If you start now, the tab trains for the next one, on examples from the server.',
         whyRefused(null, policy) !== null
@@ -51,6 +52,7 @@ export function explain(offer: Offer, policy: Policy, own: string | null): Wordi
 }
 
 function plainRun(own: string | null): Wording {
+  const ownCount = own === null ? '' : `the number of your ${own} that were trained on, `;
   return {
     ...NOTHING,
     summary: [
@@ -58,7 +60,7 @@ function plainRun(own: string | null): Wording {
         ? 'The tab trains on examples from the server, and uses none of your files for that.'
         : ownExamples(own),
       `What the tab learns is sent as an update, a change to the model. It is not hidden: ${PLAIN_RUN_WARNING}.`,
-      `The server also gets ${own === null ? '' : `the number of your ${own} that were trained on, `}this tab's name, ` +
+      `The server also gets ${ownCount}this tab's name, ` +
         "your network address, and your device's speed and timings.",
     ],
     sent: [
@@ -120,20 +122,26 @@ export const ownRisk = (terms: Terms | null, own: string): string =>
 function promises(terms: Terms, own: string | null): readonly string[] {
   const { min_users, noise, max_staleness } = terms;
   const helpers = helperNames(outsideHelpers(terms).map(({ name }) => name));
-  const [withNoise, withoutNoise] = noise > 0 ? [', with noise', ' without noise'] : ['', ''];
-  return [
+  const withNoise = noise > 0 ? ', with noise' : '';
+  const withoutNoise = noise > 0 ? ' without noise' : '';
+  let assumptions =
+    'This assumes that the page does what it says and that the other users are real. Whoever serves the page controls ' +
+    'its code, and the operator controls the users.';
+  if (own !== null) {
+    assumptions += " The operator can compute simulated users' updates, so among them only the noise hides yours.";
+  }
+  const paragraphs = [
     `Your update is masked on this device. The operator gets only the sum of at least ${min_users} updates${withNoise}. ` +
       `The operator and ${helpers} would have to work together to see yours${withoutNoise}.`,
     aboutNoise(terms, own),
-    'This assumes that the page does what it says and that the other users are real. Whoever serves the page controls ' +
-      'its code, and the operator controls the users.' +
-      (own === null
-        ? ''
-        : " The operator can compute simulated users' updates, so among them only the noise hides yours."),
-    ...(max_staleness > 0
-      ? ['This run is asynchronous. That protects less from a cheating operator, who can give you a model of your own.']
-      : []),
+    assumptions,
   ];
+  if (max_staleness > 0) {
+    paragraphs.push(
+      'This run is asynchronous. That protects less from a cheating operator, who can give you a model of your own.',
+    );
+  }
+  return paragraphs;
 }
 
 /** Return what the noise promises. `updates` is the reader's word for them. */
@@ -144,16 +152,17 @@ export function aboutNoise(terms: Terms, own: string | null, updates = 'updates'
   }
   // Own examples replace those of a simulated user or of another visitor, so the alternative to their update is another update.
   const epsilon = epsilonOf(terms, own === null ? 1 : 2);
-  const compared = `δ = ${DEFAULT_DELTA}, compared with ${own === null ? 'updates of zeros' : `other ${own}`}`;
+  const alternative = own === null ? 'updates of zeros' : `other ${own}`;
+  const compared = `δ = ${DEFAULT_DELTA}, compared with ${alternative}`;
   if (epsilon <= LARGEST_USEFUL_EPSILON) {
     const figures = `ε = ${epsilon} for the whole run, ${compared}`;
     return `The noise limits what the models reveal about your ${updates} (${figures}). A smaller ε is more private.`;
   }
   const weak = `too weak for a formal promise (ε = ${Math.ceil(epsilon)}, ${compared}).`;
   // An operator can repeat one model in all rounds, and average their noise.
-  return noise / Math.sqrt(max_participations) >= TRIED_NOISE
-    ? `The noise stopped the reconstructions that we tried. It is ${weak}`
-    : `The noise is ${weak} The operator may be able to rebuild examples from the sums.`;
+  const averagedNoise = noise / Math.sqrt(max_participations);
+  if (averagedNoise >= TRIED_NOISE) return `The noise stopped the reconstructions that we tried. It is ${weak}`;
+  return `The noise is ${weak} The operator may be able to rebuild examples from the sums.`;
 }
 
 const helperNames = (names: readonly string[]): string =>

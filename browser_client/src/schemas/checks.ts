@@ -23,18 +23,19 @@ const hasAtMost = (value: string, maximum: number): boolean =>
 // @__NO_SIDE_EFFECTS__
 export const text =
   (pattern: RegExp | null = null, maximum = 65_536): Check<string> =>
-  (value, where) =>
-    typeof value === 'string' && hasAtMost(value, maximum) && (pattern === null || pattern.test(value))
-      ? value
-      : fail(where, pattern === null ? `text of at most ${maximum} characters` : `text like ${pattern.source}`);
+  (value, where) => {
+    const isText = typeof value === 'string' && hasAtMost(value, maximum);
+    if (isText && (pattern === null || pattern.test(value))) return value;
+    return fail(where, pattern === null ? `text of at most ${maximum} characters` : `text like ${pattern.source}`);
+  };
 
 // @__NO_SIDE_EFFECTS__
 export const integer =
   (minimum: number, maximum = Number.MAX_SAFE_INTEGER): Check<number> =>
-  (value, where) =>
-    Number.isSafeInteger(value) && (value as number) >= minimum && (value as number) <= maximum
-      ? (value as number)
-      : fail(where, `an integer from ${minimum} to ${maximum}`);
+  (value, where) => {
+    const isValid = Number.isSafeInteger(value) && (value as number) >= minimum && (value as number) <= maximum;
+    return isValid ? (value as number) : fail(where, `an integer from ${minimum} to ${maximum}`);
+  };
 
 export const real: Check<number> = (value, where) =>
   typeof value === 'number' && Number.isFinite(value) ? value : fail(where, 'a finite number');
@@ -59,9 +60,9 @@ export const anything: Check<unknown> = (value) => value;
 /** Accept null and a missing value, which both become the default. */
 // @__NO_SIDE_EFFECTS__
 export const withDefault =
-  <T>(check: Check<T>, value: NoInfer<T>): Check<T> =>
-  (given, where) =>
-    given === null || given === undefined ? value : check(given, where);
+  <T>(check: Check<T>, fallback: NoInfer<T>): Check<T> =>
+  (value, where) =>
+    value === null || value === undefined ? fallback : check(value, where);
 
 /** Accept null and a missing value, which both become null. */
 // @__NO_SIDE_EFFECTS__
@@ -102,9 +103,9 @@ function objectAt(value: unknown, where: string): Readonly<Record<string, unknow
 export function record<S extends Shape>(shape: S): Check<{ readonly [K in keyof S]: Checked<S[K]> }> & { shape: S } {
   const fields = Object.entries(shape);
   const check = (value: unknown, where: string): { readonly [K in keyof S]: Checked<S[K]> } => {
-    const given = objectAt(value, where);
+    const object = objectAt(value, where);
     const result: Record<string, unknown> = {};
-    for (const [key, checkField] of fields) result[key] = checkField(given[key], `${where}.${key}`);
+    for (const [key, checkField] of fields) result[key] = checkField(object[key], `${where}.${key}`);
     return result as { readonly [K in keyof S]: Checked<S[K]> };
   };
   return Object.assign(check, { shape });
@@ -136,7 +137,8 @@ export const byField =
   <S extends Shape, T>(checks: S, other: Check<T>): Check<Checked<S[keyof S]> | T> =>
   (value, where) => {
     const field = Object.keys(checks).find((name) => name in objectAt(value, where));
-    return (field === undefined ? other : checks[field]!)(value, where) as Checked<S[keyof S]> | T;
+    const check = field === undefined ? other : checks[field]!;
+    return check(value, where) as Checked<S[keyof S]> | T;
   };
 
 /** Parse JSON, as text or in UTF-8, and check the value. Throws CheckError. */

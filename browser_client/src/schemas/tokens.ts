@@ -28,6 +28,6 @@ export function textOf(tokens: readonly string[]): string {
 /** Return a name for a token that is invisible or only part of a character, or null for other tokens. */
 export function wordFor(token: string): string | null {
   const byte = byteOf(token);
-  const known = NAMES.get(byte === null ? token : String.fromCharCode(byte));
-  return known ?? (byte === null ? null : `byte ${byte.toString(16).padStart(2, '0')}`);
+  if (byte === null) return NAMES.get(token) ?? null;
+  return NAMES.get(String.fromCharCode(byte)) ?? `byte ${byte.toString(16).padStart(2, '0')}`;
 }

@@ -1,4 +1,9 @@
-/** What the person at this device demands of runs. All tabs of the origin share it through the browser's storage. */
+/**
+ * Stores what the person at this device demands of runs, for all tabs of the dashboard. privacy/policy.ts applies it.
+ *
+ * The demands concern helpers, the parties that hold the keys of a protected run's masks. A pin is a helper, with its
+ * public key, that every run must have. A known key was seen in an earlier run, and must not change unless the person agrees.
+ */
 import { type Keys, NO_DEMANDS, outsideHelpers, type Policy, type Terms } from '../privacy/policy';
 
 const REQUIREMENT_KEY = 'fedbus.protected';
@@ -44,7 +49,7 @@ export class Demands {
     if (parameters.get('protected') === '1') this.requireProtection(true);
     const pins = parseKeys(parameters.getAll('helpers').join(','));
     // A replaced pin becomes a known key, so that the person is asked about the new one.
-    const replaced = [...this.#keys(PINS_KEY)].filter(([name, key]) => (pins.get(name) ?? key) !== key);
+    const replaced = [...this.#keys(PINS_KEY)].filter(([name, key]) => pins.has(name) && pins.get(name) !== key);
     this.#store(KNOWN_HELPERS_KEY, [...replaced, ...this.#keys(KNOWN_HELPERS_KEY)]);
     this.#store(PINS_KEY, [...this.#keys(PINS_KEY), ...pins]);
   }
@@ -89,8 +94,13 @@ export class Demands {
 
 /** Parse `NAME:KEY,…`. A damaged pin is kept. It then matches no helper, so the tab refuses instead of trusting more. */
 function parseKeys(text: string): Keys {
-  const entries = text.split(',').filter((entry) => entry !== '');
-  return new Map(entries.map((entry) => entry.trim().split(':')).map(([name, key]) => [name!, key ?? '']));
+  const keys = new Map<string, string>();
+  for (const entry of text.split(',')) {
+    if (entry === '') continue;
+    const [name, key = ''] = entry.trim().split(':');
+    keys.set(name!, key);
+  }
+  return keys;
 }
 
 /** Return the demands of this page, which follow its address and the changes in other tabs. */

@@ -1,8 +1,11 @@
-/** The dashboard's tab as a client. The module is loaded only in a tab that trains. */
+/**
+ * Adapts `TabClient` to the gateway's own page: it follows the person's stored demands for protection, continues after a
+ * reload, and reloads after an upgrade. The module is loaded only in a tab that trains.
+ */
 import type { Ref } from '../schemas/generated/protocol';
-import type { Guess } from '../training/own_examples';
-import type { TrainerEvent } from '../training/trainer';
+import type { Guess } from '../training/logits';
 import { type Demands, pageDemands } from './demands';
+import { OwnGuesses } from './own_guesses';
 import { PageVersion } from './page_version';
 import { rememberTraining, type Settings } from './settings';
 import { type GatewayMessage, TabClient } from './tab_client';
@@ -68,48 +71,15 @@ export class Participation extends TabClient {
   }
 }
 
-type Guessed = Extract<TrainerEvent, { readonly type: 'guessed' }>;
-type GuessRequest = { readonly run: string; guesses: Guessed['guesses'] | null };
-
-/** Relates predictions to the own examples that they are for. The person may change the examples in the meantime. */
-export class OwnGuesses {
-  #lastId = 0;
-  /** The request for each shard. It is forgotten with the shard. */
-  readonly #requests = new WeakMap<Uint8Array, GuessRequest>();
-  /** The requests that wait for an answer, by their id. */
-  readonly #waiting = new Map<number, GuessRequest>();
-
-  /** Return the id with which to request predictions for a shard by a model of this run. */
-  idFor(run: string, shard: Uint8Array): number {
-    const known = this.#requests.get(shard);
-    const request = known?.run === run ? known : { run, guesses: null };
-    this.#requests.set(shard, request);
-    this.#waiting.set(++this.#lastId, request);
-    return this.#lastId;
-  }
-
-  /** Keep the trainer's latest answer. */
-  receive(answer: Guessed | null): void {
-    const request = answer && this.#waiting.get(answer.id);
-    if (!request) return;
-    request.guesses = answer.guesses;
-    this.#waiting.delete(answer.id);
-  }
-
-  /** Return the latest predictions for this run and shard, or null without any. */
-  select(run: string, shard: Uint8Array | null): Guessed['guesses'] | null {
-    const request = shard && this.#requests.get(shard);
-    return request?.run === run ? request.guesses : null;
-  }
-}
-
 /** Train without showing the dashboard, because drawing it would take a third of the CPU time. */
 export function trainHeadless(settings: Settings): void {
   let logged = '';
   const tab: Participation = new Participation(settings, pageDemands(), () => {
     // Only the browser's log can show that a slower engine has taken over.
     const { engine, engineReason } = tab.view;
-    if (engineReason !== logged) console.info(`${engine} (${(logged = engineReason)})`);
+    if (engineReason === logged) return;
+    logged = engineReason;
+    console.info(`${engine} (${engineReason})`);
   });
   tab.start();
 }

@@ -1,8 +1,7 @@
 /** The settings of this tab, read from its address: token, client name, gateway, threads and engine. */
+import { gatewayBase } from '../gateway/address';
 import { NAME } from '../schemas/generated/constants';
-
-/** Thread counts in the order in which they are measured. The first is used if there is no time to measure others. */
-const THREADS = [2, 1, 4];
+import { threadCounts } from './thread_counts';
 
 export interface Settings {
   /** Base URL of the gateway over HTTP, ending in a slash. */
@@ -56,7 +55,9 @@ export function readSettings(from: BrowserEnvironment): Settings {
   const page = new URL(from.href);
   const query = page.searchParams;
   const { token, address } = splitToken(page.hash);
-  if (token !== null) for (const storage of [from.session, from.shared]) storage.setItem('fedbus.token', token);
+  if (token !== null) {
+    for (const storage of [from.session, from.shared]) storage.setItem('fedbus.token', token);
+  }
   return {
     gateway: gatewayBase(query.get('gateway'), page),
     token: token ?? from.session.getItem('fedbus.token') ?? from.shared.getItem('fedbus.token') ?? '',
@@ -75,37 +76,11 @@ function splitToken(hash: string): { readonly token: string | null; readonly add
   const [view, parameters = ''] = hash.startsWith('#/') ? hash.split('?') : ['', hash.slice(1)];
   const query = new URLSearchParams(parameters);
   const token = query.get('token');
+  if (token === null) return { token, address: hash };
   query.delete('token');
-  const rest = query.size === 0 ? '' : `?${query}`;
-  // Other parameters, such as pins, must stay in the fragment.
-  return { token, address: token === null ? hash : `${view || (rest && '#/')}${rest}` };
-}
-
-/** Return the URL of the gateway's WebSocket. */
-export function socketUrl(gateway: string): string {
-  return new URL('ws', gateway).href.replace(/^http/, 'ws');
-}
-
-/**
- * Return the thread counts to choose from, or only the requested one. Without a request, more than two threads are used
- * only if half of the processors stay free.
- */
-export function threadCounts(
-  requested: string | number | null,
-  device: Pick<BrowserEnvironment, 'isolated' | 'processors'>,
-): readonly number[] {
-  const processors = device.isolated ? Math.max(1, device.processors) : 1;
-  if (requested === null)
-    return THREADS.filter((threads) => threads <= Math.min(processors, Math.max(2, processors / 2)));
-  const threads = Math.floor(Number(requested));
-  return [threads >= 1 ? Math.min(threads, processors) : 1];
-}
-
-/** Return the gateway's HTTP URL. The requested address may also be that of its WebSocket. */
-export function gatewayBase(requested: string | null, page: URL): string {
-  if (requested === null) return new URL('.', page.origin + page.pathname).href;
-  const url = new URL(requested, page);
-  return url.origin.replace(/^ws/, 'http') + url.pathname.replace(/\/ws\/?$/, '').replace(/\/*$/, '/');
+  if (query.size === 0) return { token, address: view };
+  // Other parameters, such as the keys of helpers, must stay in the fragment.
+  return { token, address: `${view || '#/'}?${query}` };
 }
 
 function randomName(random: () => number): string {
@@ -114,8 +89,8 @@ function randomName(random: () => number): string {
 }
 
 function clientName(requested: string | null, from: BrowserEnvironment): string {
-  const known = requested ?? from.session.getItem('fedbus.client');
-  if (known !== null && NAME.test(known)) return known;
+  const name = requested ?? from.session.getItem('fedbus.client');
+  if (name !== null && NAME.test(name)) return name;
   const generated = randomName(from.random);
   from.session.setItem('fedbus.client', generated);
   return generated;

@@ -1,13 +1,21 @@
-/** A page as a client: connects a trainer with the gateway. The dashboard and fedbus-client both train through it. */
-import { Client, type ClientView, type MayUpload } from '../gateway/client';
+/**
+ * Assembles a browser client from its parts: the trainer in a worker, the connection, the state machine between them, and
+ * a timer. The dashboard and fedbus-client both train through it.
+ *
+ * A "visitor" is a client that trains only the person's own examples. Its task in a round is called a place.
+ */
+import { socketUrl } from '../gateway/address';
+import { Client, type ClientView, type MayUpload, type OpenConnection } from '../gateway/client';
 import { Connection, type ConnectionOptions } from '../gateway/connection';
 import type { Policy, Terms } from '../privacy/policy';
 import type { Ref } from '../schemas/generated/protocol';
 import type { OwnExamples } from '../training/own_examples';
-import { type EngineSettings, RestartingWorker, type WorkerLike, WorkerTrainer } from '../training/trainer';
+import { RestartingWorker, type WorkerLike } from '../training/restarting_worker';
+import type { EngineSettings } from '../training/trainer';
 import { TunedTrainer } from '../training/tuned_trainer';
+import { WorkerTrainer } from '../training/worker_trainer';
 import { ScreenLock } from './screen_lock';
-import { type Settings, socketUrl } from './settings';
+import type { Settings } from './settings';
 
 export type GatewayMessage = Parameters<ConnectionOptions['onMessage']>[0];
 export type TabState = 'idle' | 'connecting' | 'waiting' | 'training' | 'paused' | 'error';
@@ -46,19 +54,14 @@ export class TabClient {
     const { gateway, threads } = settings;
     this.#keepsScreenOn = keepsScreenOn;
     this.trainer = new TunedTrainer(() => new WorkerTrainer(() => makeWorker('trainer')), threads);
-    this.#client = new Client(
-      this.trainer,
-      (handlers) =>
-        new Connection({
-          ...settings,
-          url: socketUrl(gateway),
-          ...handlers,
-          onMessage: (message) => handlers.onMessage(this.inspect(message)),
-        }),
-      onChange,
-      onTerms,
-      mayUpload,
-    );
+    const connect: OpenConnection = (handlers) =>
+      new Connection({
+        ...settings,
+        url: socketUrl(gateway),
+        ...handlers,
+        onMessage: (message) => handlers.onMessage(this.inspect(message)),
+      });
+    this.#client = new Client(this.trainer, connect, onChange, onTerms, mayUpload);
     this.#isVisitor = settings.isVisitor ?? false;
     if (this.#isVisitor) this.#client.limitTasks(0);
     this.screen = new ScreenLock(onChange);
@@ -144,7 +147,8 @@ export class TabClient {
     const { current, running, stuck } = this.view;
     if (current !== null) this.#lastBusy = performance.now();
     const isWaiting = running && performance.now() - this.#lastBusy < SCREEN_ON_MS;
-    this.screen.keepOn(this.#keepsScreenOn && !stuck && (current !== null || isWaiting));
+    const isActive = current !== null || isWaiting;
+    this.screen.keepOn(this.#keepsScreenOn && !stuck && isActive);
   }
 }
 

@@ -1,7 +1,10 @@
-/** Read the rows of a CSV file whose columns a run's table has, too. */
+/**
+ * Reads a CSV file that a person adds to the dashboard as their own examples, for a run that trains on a table. The run's
+ * schema names the columns. The file may write numbers and dates in another notation, so cells are returned in a plain one.
+ */
 import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
-import { decodeFile } from '../texts/encode';
+import { decodeFile } from '../texts/decode';
 import { findDayFirst, MS_PER_DAY, timeOf } from './dates';
 import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
 import { findDecimal, type Notation, numberOf, withoutUnit } from './notation';
@@ -21,52 +24,68 @@ export interface CsvRows {
 /** Rows in which the header is looked for. Spreadsheets have titles above it. */
 const HEADER_ROWS = 20;
 
+/** Return the usable rows of a file. `name` is the name of the file, for messages. */
 export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): CsvRows {
   const { columns, label } = schema;
   const lines = Papa.parse<string[]>(decodeFile(bytes)).data.map((row) => row.map(plain));
   const names = columns.map((column) => column.name);
-  const header = lines.slice(0, HEADER_ROWS).findIndex((row) => names.every((column) => positionOf(column, row) >= 0));
+  const hasAllColumns = (row: readonly string[]): boolean => names.every((column) => positionOf(column, row) >= 0);
+  const header = lines.slice(0, HEADER_ROWS).findIndex(hasAllColumns);
   if (header < 0) {
     const missing = names.find((column) => positionOf(column, lines[0] ?? []) < 0);
     return { rows: [], problem: `${name} has no column “${missing}”. It needs the columns ${names.join(', ')}.` };
   }
   const columnAt = (column: string): readonly string[] => {
-    const at = positionOf(column, lines[header]!);
-    return lines.map((row) => row[at] ?? '');
+    const position = positionOf(column, lines[header]!);
+    return lines.map((row) => row[position] ?? '');
   };
   const cells = names.map(columnAt);
   const labels = columnAt(label.name);
-  const ofType = (type: Column['type']): readonly string[] =>
-    columns.flatMap((column, at) => {
-      const unit = column.type === 'number' ? column.unit : '';
-      return column.type === type ? cells[at]!.slice(header + 1).map((cell) => withoutUnit(cell, unit)) : [];
-    });
-  const decimal = findDecimal(ofType('number'), schema.decimal);
-  if (decimal === null) {
+  const belowHeader = cells.map((ofColumn) => ofColumn.slice(header + 1));
+  const notation = findNotation(schema, belowHeader);
+  if (notation === null) {
     return { rows: [], problem: `${name} has numbers with a decimal point and others with a decimal comma.` };
   }
-  const notation = { decimal, dayFirst: findDayFirst(ofType('date'), schema.day_first) };
+
   const rows: LabelledRow[] = [];
   const problems: string[] = [];
   const unknown = new Set<string>();
   for (let line = header + 1; line < lines.length; line++) {
     if (lines[line]!.every((cell) => cell === '')) continue;
-    const row = columns.map((column, at) => plainCell(column, cells[at]![line]!, notation));
-    const gap = columns.findIndex((column, at) => row[at] === '' && isRequired(column));
+    const row = columns.map((column, index) => plainCell(column, cells[index]![line]!, notation));
+    const gap = columns.findIndex((column, index) => row[index] === '' && isRequired(column));
     if (gap >= 0) {
       problems.push(`row ${line + 1} has ${quoted(cells[gap]![line]!)} in the column ${names[gap]}`);
       continue;
     }
-    const truth = labels[line]!;
-    const quantity = label.type === 'classes' ? null : numberOf(withoutUnit(truth, label.unit), decimal);
-    rows.push({ cells: row, label: label.type === 'classes' ? truth : String(quantity ?? '') });
-    for (const [at, column] of columns.entries()) {
-      if (column.type === 'category' && row[at] !== '' && !column.categories.includes(row[at]!)) {
-        unknown.add(`${quoted(row[at]!)} in the column ${column.name}`);
+    rows.push({ cells: row, label: plainLabel(label, labels[line]!, notation) });
+    for (const [index, column] of columns.entries()) {
+      if (column.type === 'category' && row[index] !== '' && !column.categories.includes(row[index]!)) {
+        unknown.add(`${quoted(row[index]!)} in the column ${column.name}`);
       }
     }
   }
   return { rows, problem: [leftOut(name, problems), unknownWords(unknown)].filter(Boolean).join(' ') };
+}
+
+/** Return the notation that the cells of all columns show, or null if they have both decimal signs. */
+function findNotation(schema: TableSchema, cellsByColumn: readonly (readonly string[])[]): Notation | null {
+  const ofType = (type: Column['type']): readonly string[] =>
+    schema.columns.flatMap((column, index) => {
+      if (column.type !== type) return [];
+      const unit = column.type === 'number' ? column.unit : '';
+      return cellsByColumn[index]!.map((cell) => withoutUnit(cell, unit));
+    });
+  const decimal = findDecimal(ofType('number'), schema.decimal);
+  if (decimal === null) return null;
+  return { decimal, dayFirst: findDayFirst(ofType('date'), schema.day_first) };
+}
+
+/** Return a class as it is, and a quantity as a plain number, or an empty text if it is none. */
+function plainLabel(label: TableSchema['label'], cell: string, { decimal }: Notation): string {
+  if (label.type === 'classes') return cell;
+  const quantity = numberOf(withoutUnit(cell, label.unit), decimal);
+  return String(quantity ?? '');
 }
 
 /** Return the index of a column in a header, or -1. Its name may differ in case and blanks. */
@@ -76,20 +95,25 @@ function positionOf(name: string, header: readonly string[]): number {
   return exact >= 0 ? exact : header.findIndex((cell) => folded(cell) === folded(name));
 }
 
-const leftOut = (name: string, problems: readonly string[]): string =>
-  problems.length === 0
-    ? ''
-    : `${problems.length === 1 ? 'A row' : `${problems.length} rows`} of ${name} cannot be used: ${problems[0]}.`;
+function leftOut(name: string, problems: readonly string[]): string {
+  if (problems.length === 0) return '';
+  const rows = problems.length === 1 ? 'A row' : `${problems.length} rows`;
+  return `${rows} of ${name} cannot be used: ${problems[0]}.`;
+}
 
-const unknownWords = (words: ReadonlySet<string>): string =>
-  words.size === 0 ? '' : `The model does not know ${[...words].slice(0, 3).join(', ')}. Such words count as “other”.`;
+function unknownWords(words: ReadonlySet<string>): string {
+  if (words.size === 0) return '';
+  const firstFew = [...words].slice(0, 3).join(', ');
+  return `The model does not know ${firstFew}. Such words count as “other”.`;
+}
 
 /** Characters of a cell to show in a message. A cell can contain a whole text. */
 const SHOWN_CHARACTERS = 40;
 
 function quoted(cell: string): string {
   if (cell === '') return 'nothing';
-  return `“${cell.length > SHOWN_CHARACTERS ? `${cell.slice(0, SHOWN_CHARACTERS - 1)}…` : cell}”`;
+  if (cell.length > SHOWN_CHARACTERS) return `“${cell.slice(0, SHOWN_CHARACTERS - 1)}…”`;
+  return `“${cell}”`;
 }
 
 /** Return a cell in the notation of this page, or an empty text if it is missing or not of the column's type. */
@@ -100,6 +124,9 @@ function plainCell(column: Column, cell: string, notation: Notation): string {
   if (Number.isNaN(value)) return '';
   if (column.type === 'number') return String(value);
   if (column.type === 'yes-no') return value === 1 ? 'yes' : 'no';
+  // A date is encoded as the days since the first date of its column.
   const time = new Date(Math.round(timeOf(column.first) + value * MS_PER_DAY)).toISOString();
-  return time.endsWith('T00:00:00.000Z') ? time.slice(0, -14) : time.slice(0, -5).replace('T', ' ');
+  const midnight = 'T00:00:00.000Z';
+  if (time.endsWith(midnight)) return time.slice(0, -midnight.length);
+  return time.slice(0, -'.000Z'.length).replace('T', ' ');
 }

@@ -2,9 +2,11 @@
 
 export const MS_PER_DAY = 86_400_000;
 
+/** Three parts and an optional time, as in `2024-05-31T14:30`, `31.5.24` or `May 31, 2024`. */
 const DATE =
   /^(?<first>\d{1,4}|[A-Za-z]{3,9})(?<sign>[-/.]|\.? )(?<second>\d{1,2}|[A-Za-z]{3,9})(?:[-/.]|,? )(?<third>\d{2,4})(?:(?:T|,? )(?<time>\d.*))?$/;
 const MONTH = /^(\d{4})-(\d\d)$/;
+const MONTH_NAME = /^[A-Za-z]/;
 const TIME =
   /^(?<hour>\d{1,2}):(?<minute>\d\d)(?::(?<second>\d\d(?:\.\d+)?))?(?: ?(?<half>[ap])m)?(?: ?(?<zone>Z|[-+]\d\d:?\d\d))?$/i;
 const MONTHS = [
@@ -28,26 +30,38 @@ export function daysOf(text: string, dayFirst: boolean): number | null {
   if (monthYear !== undefined) return dayNumber(Number(monthYear), Number(monthAlone), 1);
   const groups = DATE.exec(text)?.groups;
   if (groups === undefined) return null;
-  const { first, sign, second, third, time } = groups as Record<string, string>;
-  const [year, month, day] = /^\d{4}$/.test(first!)
-    ? [first!, second!, third!]
-    : /^[A-Za-z]/.test(first!)
-      ? [third!, first!, second!]
-      : /^[A-Za-z]/.test(second!) || dayFirst || sign === '.'
-        ? [third!, second!, first!]
-        : [third!, first!, second!];
-  const days = day.length > 2 ? null : dayNumber(yearOf(year), monthOf(month), Number(day));
+  const { first, sign, second, third, time } = groups;
+  // Unless something shows otherwise, the order is that of the United States.
+  let month = first!;
+  let day = second!;
+  let year = third!;
+  if (/^\d{4}$/.test(first!)) {
+    year = first!;
+    month = second!;
+    day = third!;
+  } else if (!MONTH_NAME.test(first!)) {
+    const beginsWithDay = MONTH_NAME.test(second!) || dayFirst || sign === '.';
+    if (beginsWithDay) {
+      day = first!;
+      month = second!;
+    }
+  }
+  if (day.length > 2) return null;
+  const days = dayNumber(yearOf(year), monthOf(month), Number(day));
   const fraction = time === undefined ? 0 : timeOfDay(time);
-  return days === null || fraction === null ? null : days + fraction;
+  if (days === null || fraction === null) return null;
+  return days + fraction;
 }
 
 /** Return a year. Two digits mean 1969 to 2068, as in Python. */
 function yearOf(text: string): number {
   const year = Number(text);
   if (text.length === 4) return year;
-  return text.length === 2 ? year + (year < 69 ? 2000 : 1900) : NaN;
+  if (text.length !== 2) return NaN;
+  return year + (year < 69 ? 2000 : 1900);
 }
 
+/** Return the number of a month, or 0 for an unknown name. */
 function monthOf(text: string): number {
   if (/^\d+$/.test(text)) return Number(text);
   const name = text.toLowerCase();
@@ -58,7 +72,9 @@ function monthOf(text: string): number {
 function dayNumber(year: number, month: number, day: number): number | null {
   const date = new Date(0);
   const time = date.setUTCFullYear(year, month - 1, day);
-  return date.getUTCMonth() === month - 1 && date.getUTCDate() === day ? time / MS_PER_DAY : null;
+  // `Date` turns the 31st of April into the 1st of May.
+  const exists = date.getUTCMonth() === month - 1 && date.getUTCDate() === day;
+  return exists ? time / MS_PER_DAY : null;
 }
 
 /** Return a time like 2:30 pm as a fraction of a day in UTC, or null if it is not a time. */
@@ -66,9 +82,13 @@ function timeOfDay(text: string): number | null {
   const groups = TIME.exec(text)?.groups;
   if (groups === undefined) return null;
   const { hour, minute, second = '0', half, zone = 'Z' } = groups;
-  const hours = half === undefined ? Number(hour) : (Number(hour) % 12) + (half.toLowerCase() === 'p' ? 12 : 0);
-  if (hours > 23 || Number(minute) > 59 || Number(second) >= 60 || (half !== undefined && Number(hour) > 12))
-    return null;
+  let hours = Number(hour);
+  if (half !== undefined) {
+    if (hours > 12) return null;
+    hours %= 12;
+    if (half.toLowerCase() === 'p') hours += 12;
+  }
+  if (hours > 23 || Number(minute) > 59 || Number(second) >= 60) return null;
   const [, sign, zoneHours, zoneMinutes] = /^([-+])(\d\d):?(\d\d)$/.exec(zone) ?? ['', '+', '0', '0'];
   const offset = (sign === '-' ? -1 : 1) * (Number(zoneHours) * 60 + Number(zoneMinutes));
   return (hours * 60 + Number(minute) - offset) / 1440 + Number(second) / 86_400;

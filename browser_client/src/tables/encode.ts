@@ -1,6 +1,9 @@
-/** Convert the cells of a row into the values of an example. Mirrors data/tables/encode.py. */
+/**
+ * Converts the cells of a table's row into the vector that a model takes, as data/tables/encode.py does. A category
+ * becomes one-hot values, with a last one for unknown words. A "gap" is a missing value, which `column.gap` replaces.
+ */
 import { GAPS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
-import type { Rows } from '../training/safetensors';
+import type { Rows } from '../training/shards';
 import { daysOf, MS_PER_DAY, timeOf } from './dates';
 import { type Notation, numberOf, PLAIN, withoutUnit } from './notation';
 
@@ -28,9 +31,15 @@ export const plain = (text: string): string =>
 
 /** Return whether a cell is empty or has a mark for a missing value. */
 export function isGap(column: Column, cell: string, notation: Notation = PLAIN): boolean {
-  if (column.type === 'number' && column.gap_codes.includes(valueOf(column, plain(cell), notation) ?? NaN)) return true;
+  if (column.type === 'number') {
+    // Some tables mark a gap with a number such as -999.
+    const value = valueOf(column, plain(cell), notation);
+    if (value !== null && column.gap_codes.includes(value)) return true;
+  }
   const word = plain(cell).toLowerCase();
-  return GAPS.includes(word) || (column.type !== 'category' && NO_VALUE.includes(word));
+  if (GAPS.includes(word)) return true;
+  // These words could also be the names of categories.
+  return column.type !== 'category' && NO_VALUE.includes(word);
 }
 
 /**
@@ -41,9 +50,10 @@ export function encodeCell(column: Column, cell: string, notation: Notation = PL
   const text = plain(cell);
   if (column.type === 'category') {
     const category = isGap(column, cell) ? null : categoryOf(column.categories, text);
-    return Array.from({ length: widthOf(column) }, (_, at) => (at === category ? 1 : 0));
+    return Array.from({ length: widthOf(column) }, (_, index) => (index === category ? 1 : 0));
   }
-  return [isGap(column, cell, notation) ? NaN : (valueOf(column, text, notation) ?? NaN)];
+  if (isGap(column, cell, notation)) return [NaN];
+  return [valueOf(column, text, notation) ?? NaN];
 }
 
 /** Return a word in lower case, without a full stop at its end. */
@@ -61,7 +71,9 @@ function valueOf(column: Exclude<Column, { type: 'category' }>, text: string, no
   if (column.type === 'number') return numberOf(withoutUnit(text, column.unit), notation.decimal);
   if (column.type === 'yes-no') {
     const word = text.toLowerCase();
-    return [...YES, '1', '1.0'].includes(word) ? 1 : [...NO, '0', '0.0'].includes(word) ? 0 : null;
+    if ([...YES, '1', '1.0'].includes(word)) return 1;
+    if ([...NO, '0', '0.0'].includes(word)) return 0;
+    return null;
   }
   const days = daysOf(text, notation.dayFirst);
   return days === null ? null : days - timeOf(column.first) / MS_PER_DAY;
@@ -80,17 +92,18 @@ export function encodeRows(
   const size = columns.reduce((sum, column) => sum + widthOf(column), 0);
   const data = new Float32Array(rows.length * size);
   for (const [index, row] of rows.entries()) {
-    const values = columns.flatMap((column, at) =>
-      encodeCell(column, row[at]!, notation).map((value) =>
-        Number.isNaN(value) && column.type !== 'category' ? (column.gap ?? NaN) : value,
-      ),
-    );
+    const values = columns.flatMap((column, position) => {
+      const encoded = encodeCell(column, row[position]!, notation);
+      if (column.type === 'category') return encoded;
+      const replacement = column.gap ?? NaN;
+      return encoded.map((value) => (Number.isNaN(value) ? replacement : value));
+    });
     // Datasets store the values as float32, and are standardised afterwards.
     data.set(values.map(Math.fround), index * size);
   }
   if (scaling !== null) {
-    data.forEach((value, at) => {
-      data[at] = (value - scaling.mean[at % size]!) / scaling.deviation[at % size]!;
+    data.forEach((value, index) => {
+      data[index] = (value - scaling.mean[index % size]!) / scaling.deviation[index % size]!;
     });
   }
   return { count: rows.length, size, data };

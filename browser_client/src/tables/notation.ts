@@ -12,7 +12,10 @@ export const PLAIN: Notation = { decimal: '.', dayFirst: false };
 const CURRENCY = '(?:[€$£¥]|EUR|USD|GBP|CHF)';
 const BLANKS = ' \u00a0\u2009\u202f';
 
-/** Return the pattern of a number. A number that begins with 0 and another digit is a code. */
+/**
+ * Return the pattern of a number such as `-€1,234.50` or `12 %`. `whole` has the digits before the decimal sign, `group`
+ * their separator, and `rest` the fraction and exponent. A number that begins with 0 and another digit is a code.
+ */
 const numberPattern = (decimal: string, thousands: string): RegExp =>
   new RegExp(
     `^(?<sign>[-+−]?)\\s*${CURRENCY}?\\s*(?=[${decimal}]?\\d)` +
@@ -28,8 +31,10 @@ const PROGRAM_NUMBER = /^(?!0\d+$)[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?$/;
 
 /** Return the number that a cell contains, or null if it is not a finite number. */
 export function numberOf(text: string, decimal: Notation['decimal']): number | null {
-  const number = decimal === '.' && PROGRAM_NUMBER.test(text) ? Number(text) : localNumber(text, decimal);
-  return number !== null && Math.abs(number) <= LARGEST_FLOAT32 ? number : null;
+  const isPlain = decimal === '.' && PROGRAM_NUMBER.test(text);
+  const number = isPlain ? Number(text) : localNumber(text, decimal);
+  if (number === null) return null;
+  return Math.abs(number) <= LARGEST_FLOAT32 ? number : null;
 }
 
 /** Return a cell without the unit before or behind its number. Cells with other units stay as they are. */
@@ -42,14 +47,15 @@ export function withoutUnit(cell: string, unit: string): string {
 /** Return a text with a leading minus if it is negative in the notation of accountants: `(12.50)` or `12.50-`. */
 function signed(text: string): string {
   if (text.endsWith('-') && /[.,]/.test(text)) return `-${text.slice(0, -1)}`;
-  return text.startsWith('(') && text.endsWith(')') ? `-${text.slice(1, -1)}` : text;
+  if (text.startsWith('(') && text.endsWith(')')) return `-${text.slice(1, -1)}`;
+  return text;
 }
 
 function localNumber(text: string, decimal: Notation['decimal']): number | null {
   const groups = NUMBERS[decimal].exec(signed(text))?.groups;
   if (groups === undefined) return null;
-  const whole = (groups['whole'] ?? '0').replaceAll(groups['group'] ?? ' ', '');
-  return Number(groups['sign']!.replace('−', '-') + whole + groups['rest']!.replace(',', '.'));
+  const { sign, whole = '0', group = ' ', rest } = groups;
+  return Number(sign!.replace('−', '-') + whole.replaceAll(group, '') + rest!.replace(',', '.'));
 }
 
 /** Return the decimal sign that the cells of a table show, `usual` if none does, or null if they contradict. */
@@ -60,5 +66,6 @@ export function findDecimal(cells: readonly string[], usual: Notation['decimal']
     const readings = (['.', ','] as const).filter((sign) => NUMBERS[sign].test(signed(cell)));
     if (readings.length === 1) signs.add(readings[0]!);
   }
-  return signs.size === 2 ? null : ([...signs][0] ?? usual);
+  if (signs.size === 2) return null;
+  return [...signs][0] ?? usual;
 }

@@ -1,19 +1,7 @@
-/** Reads text files as people save them, and converts texts to classify into token ids. Mirrors data/tokens.py. */
+/** Converts texts into token ids: their bytes, or the tokens of a model's `tokenizer.json`. Mirrors data/tokens.py. */
 import { PADDING } from '../schemas/generated/constants';
-import type { Rows } from '../training/safetensors';
+import type { Rows } from '../training/shards';
 import { repaired } from './repairs';
-
-/** Decode a text file: UTF-16 with a mark at its beginning, UTF-8, or else the code page of Windows. */
-export function decodeFile(bytes: Uint8Array): string {
-  const [first, second] = bytes;
-  if (first === 0xff && second === 0xfe) return new TextDecoder('utf-16le').decode(bytes);
-  if (first === 0xfe && second === 0xff) return new TextDecoder('utf-16be').decode(bytes);
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
-  } catch {
-    return new TextDecoder('windows-1252').decode(bytes);
-  }
-}
 
 /** Return the token ids of a text, at most `length` of them. */
 export type Encoder = (text: string, length: number) => readonly number[];
@@ -34,9 +22,9 @@ export async function encoderOf(json: string, addsSpecialTokens = true): Promise
     const content = tokenizer.encode(text, { add_special_tokens: false }).ids;
     const special = all.length - content.length;
     // Find where the text begins behind the special tokens.
-    const before = Array.from({ length: special + 1 }, (_, at) => at).find((at) =>
-      content.every((id, index) => all[at + index] === id),
-    )!;
+    const beginsAt = (start: number): boolean => content.every((id, index) => all[start + index] === id);
+    const possibleStarts = Array.from({ length: special + 1 }, (_, start) => start);
+    const before = possibleStarts.find(beginsAt)!;
     const kept = content.slice(0, length - special);
     return [...all.slice(0, before), ...kept, ...all.slice(before + content.length)];
   };
@@ -48,3 +36,4 @@ export function encodeTexts(texts: readonly string[], length: number, encode: En
   texts.forEach((text, index) => data.set(encode(text, length), index * length));
   return { count: texts.length, size: length, data };
 }
+export { decodeFile } from './decode'; // MOVED

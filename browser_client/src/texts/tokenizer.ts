@@ -14,10 +14,16 @@ const tokenizer = record({
 /** Read a tokenizer. Throws CheckError if it is damaged, or has another kind of vocabulary than tokens with ids. */
 export function parseTokenizer(body: string): ToText {
   const { added_tokens, decoder, model } = parseJson(body, tokenizer, 'tokenizer');
-  const special = new Set((added_tokens ?? []).filter((token) => token.special).map(({ id }) => id));
+  const specialTokens = (added_tokens ?? []).filter((token) => token.special);
+  const special = new Set(specialTokens.map(({ id }) => id));
   const tokens = new Map(Object.entries(model.vocab).map(([token, id]) => [id, token]));
-  const join = decoder?.type === 'ByteLevel' ? joinBytes : model.type === 'BPE' ? joinSentencePieces : joinWords;
-  return (ids) => join(ids.flatMap((id) => (special.has(id) ? [] : [tokens.get(id) ?? '']))).trim();
+  let join = joinWords;
+  if (decoder?.type === 'ByteLevel') join = joinBytes;
+  else if (model.type === 'BPE') join = joinSentencePieces;
+  return (ids) => {
+    const ordinary = ids.filter((id) => !special.has(id));
+    return join(ordinary.map((id) => tokens.get(id) ?? '')).trim();
+  };
 }
 
 /** Join words, and parts of words that begin with `##`, as BERT has them. */
@@ -35,10 +41,16 @@ function joinBytes(tokens: readonly string[]): string {
   return new TextDecoder().decode(Uint8Array.from(bytes)).replace(/^\ufffd+|\ufffd+$/g, '');
 }
 
-const isVisible = (byte: number): boolean => (byte > 0x20 && byte < 0x7f) || (byte > 0xa0 && byte !== 0xad);
+const SOFT_HYPHEN = 0xad;
+
+function isVisible(byte: number): boolean {
+  if (byte < 0x7f) return byte > 0x20;
+  return byte > 0xa0 && byte !== SOFT_HYPHEN;
+}
+
 const ALL_BYTES = Array.from({ length: 256 }, (_, byte) => byte);
 const INVISIBLE_BYTES = ALL_BYTES.filter((byte) => !isVisible(byte));
 const BYTE_OF: ReadonlyMap<string, number> = new Map([
   ...ALL_BYTES.filter(isVisible).map((byte) => [String.fromCharCode(byte), byte] as const),
-  ...INVISIBLE_BYTES.map((byte, at) => [String.fromCharCode(0x100 + at), byte] as const),
+  ...INVISIBLE_BYTES.map((byte, index) => [String.fromCharCode(0x100 + index), byte] as const),
 ]);

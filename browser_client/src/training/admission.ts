@@ -1,4 +1,10 @@
-/** Decides whether the tab trains a task, and whether it uses the person's own examples for it. */
+/**
+ * Holds each task to what the person at this browser has agreed to. `TaskRunner` asks here before it trains.
+ *
+ * The run's terms of protection, which are null for a plain run, must meet the person's policy. Their own examples need
+ * more: the very terms that they were given for. A task without examples from the server is a visitor's "place", which only
+ * own examples can fill. In any other task, own examples would replace those of a simulated user.
+ */
 import { claimRound } from '../privacy/own_rounds';
 import {
   isSameTerms,
@@ -12,6 +18,16 @@ import {
 import type { Task, TaskSpec } from '../schemas/generated/protocol';
 import type { OwnExamples } from './own_examples';
 import { type Packing, packingOf } from './packing';
+
+/** Whether a task may use the person's examples. After `refused`, no later round of the run may either. */
+type Permission =
+  | { readonly state: 'granted' }
+  | { readonly state: 'not in this round' }
+  | { readonly state: 'refused'; readonly reason: string };
+
+const GRANTED: Permission = { state: 'granted' };
+const NOT_IN_THIS_ROUND: Permission = { state: 'not in this round' };
+const refused = (reason: string): Permission => ({ state: 'refused', reason });
 
 export class Admission {
   policy: Policy = NO_DEMANDS;
@@ -46,46 +62,53 @@ export class Admission {
   async ownFor(task: Task, spec: TaskSpec, terms: Terms | null): Promise<OwnExamples | null> {
     const { own } = this;
     const isPlace = task.shard === null;
-    if (own === null || !(own.run === task.run || (own.run === null && isPlace))) {
+    const isForThisTask = own?.run === null ? isPlace : own?.run === task.run;
+    if (own === null || !isForThisTask) {
       if (isPlace) throw new RefusalError('this device has no examples for it');
       return null;
     }
-    const answer = await this.#mayUse(own, task, spec, terms);
-    if (answer === true) return own;
-    if (isPlace) throw answer ? new RefusalError(answer) : new Error('this browser has already trained in this round');
-    if (answer) this.onOwnUnused(answer);
-    return null;
+    const permission = await this.#permission(own, task, spec, terms);
+    switch (permission.state) {
+      case 'granted':
+        return own;
+      case 'not in this round':
+        if (isPlace) throw new Error('this browser has already trained in this round');
+        return null;
+      case 'refused':
+        if (isPlace) throw new RefusalError(permission.reason);
+        this.onOwnUnused(permission.reason);
+        return null;
+    }
   }
 
-  /** Return whether this round may use the examples, or the reason why no round may. */
-  async #mayUse(
-    own: OwnExamples,
-    { run, round, shard }: Task,
-    spec: TaskSpec,
-    terms: Terms | null,
-  ): Promise<boolean | string> {
-    if (!isSameTerms(own.terms, terms)) return 'the run has other terms than those that you agreed to';
+  async #permission(own: OwnExamples, task: Task, spec: TaskSpec, terms: Terms | null): Promise<Permission> {
+    if (!isSameTerms(own.terms, terms)) return refused('the run has other terms than those that you agreed to');
     const asksForSums = spec.sums > 0;
     if (asksForSums !== (own.sendsClassSums ?? false)) {
-      return `the run asks for ${asksForSums ? 'class sums' : 'training'}, and you have not agreed to that`;
+      return refused(`the run asks for ${asksForSums ? 'class sums' : 'training'}, and you have not agreed to that`);
     }
-    if (own.isPublic && (spec.has_control || spec.personal.length > 0 || spec.ditto > 0)) {
-      return "they would shape a user's personal model or correction, which other visitors can download";
+    const keepsUserState = spec.has_control || spec.personal.length > 0 || spec.ditto > 0;
+    if (own.isPublic && keepsUserState) {
+      return refused("they would shape a user's personal model or correction, which other visitors can download");
     }
-    if (terms === null) {
-      // The server counts one update of a visitor in each round, so a lost place can be trained again.
-      if (shard === null) return true;
-      if (this.#plainRounds.has(`${run}/${round}`) || own.usedRounds?.includes(round)) return false;
-      this.#plainRounds.add(`${run}/${round}`);
-      return true;
-    }
+    if (terms === null) return this.#claimPlainRound(own, task);
+
     const weakness = whyTooWeak(terms, asksForSums);
-    if (weakness !== null) return weakness;
+    if (weakness !== null) return refused(weakness);
     // There is no budget to spend. The page sees to it that each answer counts once.
-    if (asksForSums) return true;
-    const claim = await this.claim(round, terms).catch(() => null);
-    if (claim === null) return 'this browser cannot store how often they were used';
-    if (claim === 'spent') return "this device has taken part as often as the run's terms allow";
-    return claim === 'granted';
+    if (asksForSums) return GRANTED;
+    const claim = await this.claim(task.round, terms).catch(() => null);
+    if (claim === null) return refused('this browser cannot store how often they were used');
+    if (claim === 'spent') return refused("this device has taken part as often as the run's terms allow");
+    return claim === 'granted' ? GRANTED : NOT_IN_THIS_ROUND;
+  }
+
+  #claimPlainRound(own: OwnExamples, { run, round, shard }: Task): Permission {
+    // The server counts one update of a visitor in each round, so a lost place can be trained again.
+    if (shard === null) return GRANTED;
+    const key = `${run}/${round}`;
+    if (this.#plainRounds.has(key) || own.usedRounds?.includes(round)) return NOT_IN_THIS_ROUND;
+    this.#plainRounds.add(key);
+    return GRANTED;
   }
 }

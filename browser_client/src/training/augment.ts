@@ -6,14 +6,13 @@
  * them. `Math.floor(x / 2**k)` is the arithmetic shift `x >> k`.
  */
 import type { AugmentationSpec } from '../schemas/generated/protocol';
-import { imageAt, type Images } from './safetensors';
+import { mix, randomBits } from './random';
+import { imageAt, type Images } from './shards';
 
 /** Largest height or width in pixels, so that positions also fit the 32-bit integers of other implementations. */
 const MAX_SIDE = 1024;
 /** Largest number of copies of an image. The random counter has six bits for them. */
 const MAX_COPIES = 63;
-/** 2**32 divided by the golden ratio. It spreads consecutive counters evenly over all 32-bit numbers. */
-const GOLDEN = 0x9e3779b9;
 /** 1.0 as a fixed-point number with 16 fractional bits. */
 const ONE = 65_536;
 /** The random numbers of one copy. Their order is part of the algorithm. */
@@ -25,18 +24,6 @@ enum Slot {
   Zoom,
   Brightness,
   Contrast,
-}
-
-/** Hash 32 bits with the finaliser lowbias32. The result is unsigned. */
-export function mix(x: number): number {
-  x = Math.imul(x ^ (x >>> 16), 0x7feb352d);
-  x = Math.imul(x ^ (x >>> 15), 0x846ca68b);
-  return (x ^ (x >>> 16)) >>> 0;
-}
-
-/** Return 32 random bits as an unsigned number. `key` is the mixed seed. Different counters give different bits. */
-export function randomBits(key: number, counter: number): number {
-  return mix((key + Math.imul(counter, GOLDEN)) | 0);
 }
 
 /** Return a random integer from 0 to n - 1. The product has at most 44 bits, which float64 holds exactly. */
@@ -100,13 +87,14 @@ function warp(source: Uint8Array, out: Uint8Array, by: Warp): void {
   // Positions are doubled, so that the centre of an image with an even side is an integer, too.
   const originX = (width - 1 - 2 * by.shiftX) * ONE;
   const originY = (height - 1 - 2 * by.shiftY) * ONE;
-  let at = 0;
+  let offset = 0;
   for (let row = 0; row < height; row++) {
     const dy = 2 * row - (height - 1);
     for (let column = 0; column < width; column++) {
       const dx = sign * (2 * column - (width - 1));
       const x = a * dx + b * dy + originX;
       const y = a * dy - b * dx + originY;
+      // Interpolate between the four pixels around (x, y). `fx` and `fy` are the fractions of a pixel, in 256ths.
       const x0 = Math.floor(x / (2 * ONE));
       const y0 = Math.floor(y / (2 * ONE));
       const fx = Math.floor(x / 512) & 255;
@@ -118,7 +106,7 @@ function warp(source: Uint8Array, out: Uint8Array, by: Warp): void {
       for (let channel = 0; channel < channels; channel++) {
         const upper = source[top + left + channel]! * (256 - fx) + source[top + right + channel]! * fx;
         const lower = source[bottom + left + channel]! * (256 - fx) + source[bottom + right + channel]! * fx;
-        out[at++] = (upper * (256 - fy) + lower * fy + ONE / 2) >> 16;
+        out[offset++] = (upper * (256 - fy) + lower * fy + ONE / 2) >> 16;
       }
     }
   }
@@ -129,11 +117,12 @@ function adjustTone(pixels: Uint8Array, gain: number, offset: number): void {
   let sum = 0;
   for (const value of pixels) sum += value;
   const mean = Math.floor(sum / pixels.length);
-  for (let at = 0; at < pixels.length; at++) {
-    pixels[at] = clamp(mean + (((pixels[at]! - mean) * gain + 128) >> 8) + offset, 255);
+  for (let index = 0; index < pixels.length; index++) {
+    pixels[index] = clamp(mean + (((pixels[index]! - mean) * gain + 128) >> 8) + offset, 255);
   }
 }
 
 function clamp(value: number, maximum: number): number {
-  return value < 0 ? 0 : value > maximum ? maximum : value;
+  if (value < 0) return 0;
+  return value > maximum ? maximum : value;
 }

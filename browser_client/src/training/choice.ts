@@ -30,7 +30,11 @@ type Obstacles = ReadonlyMap<string, readonly string[]>;
 /** Return the engines of these modules by name, the preferred ones first. `ort_wasm.ts` has the engine `ort-wasm`. */
 export function byPreference(modules: Readonly<Record<string, EngineMaker>>): Engines {
   const makers = Object.entries(modules).map(([path, maker]) => [moduleName(path), maker] as const);
-  return new Map(makers.sort(([a, first], [b, second]) => second.preference - first.preference || (a < b ? -1 : 1)));
+  makers.sort(([firstName, first], [secondName, second]) => {
+    if (first.preference !== second.preference) return second.preference - first.preference;
+    return firstName < secondName ? -1 : 1;
+  });
+  return new Map(makers);
 }
 
 /**
@@ -39,19 +43,25 @@ export function byPreference(modules: Readonly<Record<string, EngineMaker>>): En
  * `wanted` is the name of the requested engine, or empty. `offered` lists the sets of files in the artifacts. An engine
  * needs the set with the name `opens`. `offered` is null before the artifacts are known.
  */
-export async function choose(wanted: string, offered: readonly string[] | null, known: Engines): Promise<EngineChoice> {
-  const names = [...known.keys()].join(', ');
-  if (wanted !== '' && !known.has(wanted)) {
+export async function choose(
+  wanted: string,
+  offered: readonly string[] | null,
+  engines: Engines,
+): Promise<EngineChoice> {
+  const isRequested = wanted !== '';
+  if (isRequested && !engines.has(wanted)) {
+    const names = [...engines.keys()].join(', ');
     throw new EngineChoiceError('engine_unknown', `unknown engine ${JSON.stringify(wanted)}; available: ${names}`);
   }
   const skipped = new Map<string, string[]>();
-  for (const [name, maker] of known) {
-    if (wanted !== '' && name !== wanted) continue;
-    if (wanted === '' && maker.isSpecialised && !offered?.includes(maker.opens)) continue;
-    const obstacle =
-      (await obstacleOf(maker, offered)) ?? (wanted === '' ? await maker.whyNotByDefault?.() : null) ?? null;
-    if (obstacle === null)
-      return { name, maker, reason: wanted !== '' ? 'it was requested' : reasonOf(names, skipped) };
+  for (const [name, maker] of engines) {
+    if (isRequested && name !== wanted) continue;
+    if (!isRequested && maker.isSpecialised && !offered?.includes(maker.opens)) continue;
+    let obstacle = await obstacleOf(maker, offered);
+    if (obstacle === null && !isRequested) obstacle = (await maker.whyNotByDefault?.()) ?? null;
+    if (obstacle === null) {
+      return { name, maker, reason: isRequested ? 'it was requested' : reasonOf(engines, skipped) };
+    }
     skipped.set(obstacle, [...(skipped.get(obstacle) ?? []), name]);
   }
   throw new EngineChoiceError('engine_unavailable', describeObstacles(skipped));
@@ -62,8 +72,8 @@ async function obstacleOf(maker: EngineMaker, offered: readonly string[] | null)
   return `the artifacts have files for ${offered.join(', ') || 'no engine'}, not for ${maker.opens}`;
 }
 
-function reasonOf(names: string, skipped: Obstacles): string {
-  if (!names.includes(', ')) return 'the only engine';
+function reasonOf(engines: Engines, skipped: Obstacles): string {
+  if (engines.size === 1) return 'the only engine';
   return skipped.size > 0 ? describeObstacles(skipped) : 'the preferred engine';
 }
 

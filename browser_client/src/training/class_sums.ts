@@ -1,6 +1,7 @@
 /**
- * Does a task of a run with class sums, from which the server solves for a linear head. agents/core/heads has the method,
- * and docs/protocol.md the order of the values.
+ * Does a task of a run with class sums. Instead of training, the client adds up the features of its examples for each
+ * class, and the server solves for a linear head from all sums. agents/core/heads has the method, and docs/protocol.md the
+ * order of the values.
  */
 import { CheckError } from '../schemas/checks';
 import type { Engine } from './engine';
@@ -15,6 +16,7 @@ export class ClassSums {
   readonly values: Float64Array;
   readonly #counts: Float64Array;
   readonly #directions: Float64Array;
+  /** One value: the sum of the inputs' lengths before the scaling. */
   readonly #length: Float64Array;
   /** The upper triangle of the directions' Gram matrix, row by row. Empty if the update has no room for it. */
   readonly #gram: Float64Array;
@@ -27,7 +29,8 @@ export class ClassSums {
   ) {
     const lengthAt = classes + classes * width;
     const gramAt = lengthAt + 1;
-    if (size !== gramAt && size !== gramAt + (width * (width + 1)) / 2) {
+    const gramSize = (width * (width + 1)) / 2;
+    if (size !== gramAt && size !== gramAt + gramSize) {
       throw new CheckError(`spec: ${size} sums do not fit a head with ${classes} classes and ${width} inputs`);
     }
     this.values = new Float64Array(size);
@@ -49,16 +52,16 @@ export class ClassSums {
     this.#counts[label] += 1;
     this.#length[0]! += length;
     const ofClass = this.#directions.subarray(label * this.width);
-    for (let at = 0; at < this.width; at++) ofClass[at]! += direction[at]!;
+    for (let index = 0; index < this.width; index++) ofClass[index]! += direction[index]!;
     if (this.hasGram) this.#addProducts(direction);
   }
 
   #addProducts(direction: Float64Array): void {
     const gram = this.#gram;
-    let at = 0;
+    let offset = 0;
     for (let row = 0; row < direction.length; row++) {
       const factor = direction[row]!;
-      for (let column = row; column < direction.length; column++) gram[at++]! += factor * direction[column]!;
+      for (let column = row; column < direction.length; column++) gram[offset++]! += factor * direction[column]!;
     }
   }
 }
@@ -88,9 +91,9 @@ export async function sumClasses(
     const outputs = await engine.predict(features, labels.length);
     const width = features.length / labels.length;
     sums ??= emptySums(inputs, outputs.length / labels.length, width);
-    for (const [at, label] of labels.entries()) {
+    for (const [index, label] of labels.entries()) {
       if (label === null) continue;
-      sums.add(features.subarray(at * width, (at + 1) * width), label);
+      sums.add(features.subarray(index * width, (index + 1) * width), label);
       counts.trained_images += 1;
     }
     const predicted = taskType.predictions(outputs, labels.length);

@@ -13,6 +13,8 @@ const WITHOUT_SIGN = 0x7fffffff;
 const SUM_SCALE = 2 ** 32;
 /** Sums below this magnitude fit into 64 bits. */
 const SUM_LIMIT = 2 ** 31;
+/** `topk:FRACTION`, or `topk:FRACTION/ROW` to rank whole rows of so many values. */
+const TOP_K = /^topk:((?:0|1)(?:\.[0-9]{1,9})?)(?:\/([1-9][0-9]{0,4}))?$/;
 
 /** The client does not know the encoding that the task requests, or the update cannot be encoded. */
 export class EncodingError extends Error {
@@ -27,8 +29,12 @@ export function encodeUpdate(delta: Float32Array<ArrayBuffer>, encoding: string)
   if (encoding === 'float32') return new Uint8Array(delta.buffer, delta.byteOffset, delta.byteLength);
   if (encoding === 'float16') return new Uint8Array(Uint16Array.from(delta, halfBits).buffer);
   if (encoding === 'int8') return encodeInt8(delta);
-  const [, fraction, row] = /^topk:((?:0|1)(?:\.[0-9]{1,9})?)(?:\/([1-9][0-9]{0,4}))?$/.exec(encoding) ?? [];
-  if (Number(fraction) > 0 && Number(fraction) <= 1) return encodeTopK(delta, Number(fraction), Number(row ?? 1));
+  const topK = TOP_K.exec(encoding);
+  if (topK !== null) {
+    const fraction = Number(topK[1]);
+    const row = Number(topK[2] ?? 1);
+    if (fraction > 0 && fraction <= 1) return encodeTopK(delta, fraction, row);
+  }
   throw new EncodingError(
     `unknown encoding ${JSON.stringify(encoding)} for updates. Reload the page to get a newer client`,
   );
@@ -82,7 +88,9 @@ function halfBits(value: number): number {
   if (rounded > HALF_MAX) throw new EncodingError(`a value is beyond ±${HALF_MAX}, the range of float16`);
   if (rounded < 2 ** -14) return sign | (rounded / 2 ** -24);
   const stored = Math.floor(Math.log2(rounded));
-  return sign | ((stored + 15) << 10) | (rounded / 2 ** (stored - 10) - 1024);
+  // The exponent has the bias 15, and the leading 1 of the 11 bits is not stored.
+  const fraction = rounded / 2 ** (stored - 10) - 1024;
+  return sign | ((stored + 15) << 10) | fraction;
 }
 
 /** Return a float32 scale for each block of values, followed by all values as int8 multiples of their scale. */
@@ -93,12 +101,12 @@ function encodeInt8(delta: Float32Array): Uint8Array<ArrayBuffer> {
   for (let block = 0; block < blocks; block++) {
     const end = Math.min(delta.length, (block + 1) * BLOCK);
     let largest = 0;
-    for (let at = block * BLOCK; at < end; at++) largest = Math.max(largest, Math.abs(delta[at]!));
+    for (let index = block * BLOCK; index < end; index++) largest = Math.max(largest, Math.abs(delta[index]!));
     scales[block] = largest / 127;
     const scale = scales[block]!;
     if (scale === 0) continue;
-    for (let at = block * BLOCK; at < end; at++) {
-      quantised[at] = Math.max(-127, Math.min(127, roundToEven(delta[at]! / scale)));
+    for (let index = block * BLOCK; index < end; index++) {
+      quantised[index] = Math.max(-127, Math.min(127, roundToEven(delta[index]! / scale)));
     }
   }
   return bytesOf([scales, quantised]);
@@ -108,14 +116,21 @@ function encodeInt8(delta: Float32Array): Uint8Array<ArrayBuffer> {
 function encodeTopK(delta: Float32Array, fraction: number, row: number): Uint8Array<ArrayBuffer> {
   const indices = new Uint32Array(keptOf(delta.length, fraction));
   const values = new Float32Array(indices.length);
-  const own = new Int32Array(delta.buffer, delta.byteOffset, delta.length);
-  const bits = row > 1 ? largestInRows(own, row) : own;
+  const valueBits = new Int32Array(delta.buffer, delta.byteOffset, delta.length);
+  const bits = row > 1 ? largestInRows(valueBits, row) : valueBits;
   let { least, ties } = thresholdOf(bits, indices.length);
-  for (let at = 0, kept = 0; kept < indices.length; at++) {
-    const magnitude = bits[at]! & WITHOUT_SIGN;
-    if (magnitude < least || (magnitude === least && ties-- <= 0)) continue;
-    indices[kept] = at;
-    values[kept++] = delta[at]!;
+  let kept = 0;
+  for (let index = 0; kept < indices.length; index++) {
+    const magnitude = bits[index]! & WITHOUT_SIGN;
+    if (magnitude < least) continue;
+    if (magnitude === least) {
+      // Of the values at the threshold, the first ones are kept.
+      if (ties <= 0) continue;
+      ties -= 1;
+    }
+    indices[kept] = index;
+    values[kept] = delta[index]!;
+    kept += 1;
   }
   return bytesOf([indices, values]);
 }
@@ -126,7 +141,7 @@ function largestInRows(bits: Int32Array, row: number): Int32Array {
   for (let start = 0; start < bits.length; start += row) {
     const end = Math.min(bits.length, start + row);
     let largest = 0;
-    for (let at = start; at < end; at++) largest = Math.max(largest, bits[at]! & WITHOUT_SIGN);
+    for (let index = start; index < end; index++) largest = Math.max(largest, bits[index]! & WITHOUT_SIGN);
     result.fill(largest, start, end);
   }
   return result;
@@ -137,15 +152,20 @@ function largestInRows(bits: Int32Array, row: number): Int32Array {
  * their bits, so counting the values of the upper and then of the lower 16 bits finds it without sorting.
  */
 function thresholdOf(bits: Int32Array, count: number): { least: number; ties: number } {
-  let [least, ties] = [0, count];
+  let least = 0;
+  let ties = count;
   for (const shift of [16, 0]) {
     const counts = new Int32Array(2 ** 16);
-    for (let at = 0; at < bits.length; at++) {
-      const digits = (bits[at]! & WITHOUT_SIGN) >> shift;
+    for (let index = 0; index < bits.length; index++) {
+      const digits = (bits[index]! & WITHOUT_SIGN) >> shift;
+      // The second pass counts only the values whose upper half the first pass has found.
       if (digits >> 16 === least) counts[digits & 0xffff]!++;
     }
     let digit = 0xffff;
-    while (counts[digit]! < ties) ties -= counts[digit--]!;
+    while (counts[digit]! < ties) {
+      ties -= counts[digit]!;
+      digit -= 1;
+    }
     least = (least << 16) | digit;
   }
   return { least, ties };
@@ -153,12 +173,15 @@ function thresholdOf(bits: Int32Array, count: number): { least: number; ties: nu
 
 function isAllFinite(values: Float32Array): boolean {
   // `every` is slow, because it calls a function for each value.
-  for (let at = 0; at < values.length; at++) if (!Number.isFinite(values[at])) return false;
+  for (let index = 0; index < values.length; index++) {
+    if (!Number.isFinite(values[index])) return false;
+  }
   return true;
 }
 
 function roundToEven(value: number): number {
   const floor = Math.floor(value);
   const rest = value - floor;
-  return rest > 0.5 || (rest === 0.5 && floor % 2 !== 0) ? floor + 1 : floor;
+  if (rest === 0.5) return floor % 2 === 0 ? floor : floor + 1;
+  return rest > 0.5 ? floor + 1 : floor;
 }

@@ -1,9 +1,10 @@
 /**
- * The interface of a training engine, the program that computes predictions and training steps, and the parts that all
- * engines share.
+ * The contract of a training engine, the program that computes predictions and training steps. Each module in `engines/`
+ * fulfils it, with the help of the few functions at the end. The manifest describes a model, and lists its files by role.
  */
 import type { Manifest } from '../schemas/generated/manifest';
-import { forwardBatch, sizeOf } from './manifest';
+import { sizeOf } from './manifest';
+import { forwardBatch } from './memory';
 import type { Speed } from './speed';
 
 /** The contents of an engine's files, by their role in the manifest. */
@@ -41,7 +42,7 @@ export interface Engine {
 export interface EngineOptions {
   /** URL of the folder with the WebAssembly binaries. It ends in a slash. */
   readonly wasmFolder: string;
-  /** URLs of the files of that folder that a site's bundler has renamed, by their original name. */
+  /** URLs of the files of that folder that a website's bundler has renamed, by their original name. */
   readonly renamed?: Readonly<Record<string, string>>;
   /** Loads the file at a URL with `load`, and repeats that after failures. By default, it tries for 16 seconds. */
   readonly retry?: <T>(load: () => Promise<T>, url: string) => Promise<T>;
@@ -113,10 +114,12 @@ export async function runInParts(
   run: (part: Float32Array, examples: number) => Promise<Float32Array>,
 ): Promise<Float32Array<ArrayBuffer>> {
   const all = new Float32Array(count * sizeOf(shape));
-  const [size, batch] = [values.length / count, forwardBatch(manifest)];
-  for (let at = 0; at < count; at += batch) {
-    const examples = Math.min(batch, count - at);
-    all.set(await run(values.subarray(at * size, (at + examples) * size), examples), at * sizeOf(shape));
+  const size = values.length / count;
+  const batch = forwardBatch(manifest);
+  for (let start = 0; start < count; start += batch) {
+    const examples = Math.min(batch, count - start);
+    const part = values.subarray(start * size, (start + examples) * size);
+    all.set(await run(part, examples), start * sizeOf(shape));
   }
   return all;
 }

@@ -1,12 +1,17 @@
-/** Chooses an engine for a model and keeps it open. If the engine fails, the next one takes over. */
+/**
+ * Keeps a working engine open for the model that a worker trains. An engine is a program that computes the steps, such as
+ * onnxruntime on the GPU. If one fails, the next in the order of preference takes over.
+ */
 import type { FeatureCache } from '../objects/feature_cache';
 import type { ObjectStore } from '../objects/store';
 import { CheckError } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
 import { choose, type EngineChoice, type Engines } from './choice';
 import { type Engine, type EngineMaker, type EngineOptions, messageOf } from './engine';
-import { FrozenLayers, nameLayers } from './features';
-import { filesOf, offered, whyTooLarge } from './manifest';
+import { FrozenLayers, nameLayers } from './frozen_layers';
+import { Interrupted } from './interruption';
+import { filesOf, offered } from './manifest';
+import { whyTooLarge } from './memory';
 import { formatSpeed, whyCpuIsFaster } from './speed';
 import type { TrainerEvent } from './trainer';
 
@@ -34,9 +39,6 @@ interface OpenEngine {
   readonly engine: Engine;
   readonly layers: string | null;
 }
-
-/** The page does not want the running work any more. The engine has not failed. */
-export class Interrupted extends Error {}
 
 /** The work needs more memory than this browser has. */
 class TooLargeError extends CheckError {
@@ -73,6 +75,7 @@ export class EnginePool {
     while (!this.options.skipsMeasuring) {
       const choice = await choose(wanted, null, this.#withFailures(engines)).catch(() => null);
       if (choice === null) break;
+      // The result is a speed, or a text if the measurement has failed.
       const result = await choice.maker
         .measure(this.options)
         .catch((error: unknown) => `it failed: ${messageOf(error)}`);
@@ -174,16 +177,4 @@ export class EnginePool {
   async #reportEngine({ name, maker, reason }: EngineChoice): Promise<void> {
     this.emit({ type: 'ready', engine: await maker.label(this.options), reason: `${name}: ${reason}` });
   }
-}
-
-/** Let the worker handle its messages. Waiting for the engine alone never returns to the event loop. */
-export function yieldToEvents(): Promise<void> {
-  return new Promise((resolve) => {
-    const { port1, port2 } = new MessageChannel();
-    port1.onmessage = () => {
-      port1.close();
-      resolve();
-    };
-    port2.postMessage(null);
-  });
 }

@@ -2,8 +2,10 @@
 import { CheckError } from '../schemas/checks';
 import type { ImageSpec, Manifest, Resizing } from '../schemas/generated/manifest';
 import { resizingOf, sidesOf } from './manifest';
-import type { Images } from './safetensors';
+import type { Images } from './shards';
 import { drawShrunk } from './shrink';
+
+const MID_GREY = 127;
 
 /** The images that a model takes, and how they are made from larger ones. */
 export interface Target {
@@ -34,29 +36,49 @@ export async function toImages(
   const data = new Uint8Array(files.length * size);
   const context = new OffscreenCanvas(width, height).getContext('2d', { willReadFrequently: true })!;
   for (const [index, file] of files.entries()) {
-    const isReady = needsNoDrawing(file, target);
-    if (!isReady) await beforeDrawing?.();
-    const { data: pixels } = isReady ? file : draw(await decode(file, index), target, context);
-    for (let pixel = 0; pixel < height * width; pixel++) {
-      const [red, green, blue] = [pixels[4 * pixel]!, pixels[4 * pixel + 1]!, pixels[4 * pixel + 2]!];
-      const at = index * size + pixel * channels;
-      // The weights of Pillow's conversion to greyscale (ITU-R 601-2).
-      if (channels === 1) data[at] = Math.round((299 * red + 587 * green + 114 * blue) / 1000);
-      else [data[at], data[at + 1], data[at + 2]] = [red, green, blue];
+    let drawn: ImageData;
+    if (needsNoDrawing(file, target)) {
+      drawn = file;
+    } else {
+      await beforeDrawing?.();
+      drawn = draw(await decode(file, index), target, context);
     }
-  }
-  for (let at = 0; onBlack && at < data.length; at += size) {
-    const image = data.subarray(at, at + size);
-    if (meanOfEdge(image, target) > 127) image.forEach((value, index) => (image[index] = 255 - value));
+    const image = data.subarray(index * size, (index + 1) * size);
+    copyChannels(drawn.data, image, target);
+    if (onBlack && meanOfEdge(image, target) > MID_GREY) invert(image);
   }
   return { count: files.length, height, width, channels, data };
+}
+
+/** Copy RGBA pixels into an image with the model's channels. */
+function copyChannels(pixels: ImageData['data'], image: Uint8Array, { height, width, channels }: Target): void {
+  for (let pixel = 0; pixel < height * width; pixel++) {
+    const red = pixels[4 * pixel]!;
+    const green = pixels[4 * pixel + 1]!;
+    const blue = pixels[4 * pixel + 2]!;
+    const offset = pixel * channels;
+    if (channels === 1) {
+      // The weights of Pillow's conversion to greyscale (ITU-R 601-2).
+      image[offset] = Math.round((299 * red + 587 * green + 114 * blue) / 1000);
+    } else {
+      image[offset] = red;
+      image[offset + 1] = green;
+      image[offset + 2] = blue;
+    }
+  }
+}
+
+function invert(image: Uint8Array): void {
+  for (let offset = 0; offset < image.length; offset++) image[offset] = 255 - image[offset]!;
 }
 
 /** Return whether an image already has the model's size and no transparency. Drawing takes most of the time. */
 function needsNoDrawing(image: ImageBitmapSource, target: Target): image is ImageData {
   if (!(image instanceof ImageData) || image.height !== target.height || image.width !== target.width) return false;
   const [high, wide] = resizedSides(image, target);
-  return high === image.height && wide === image.width && image.data.every((value, at) => at % 4 < 3 || value === 255);
+  if (high !== image.height || wide !== image.width) return false;
+  // Every fourth value is an opacity.
+  return image.data.every((value, offset) => offset % 4 < 3 || value === 255);
 }
 
 function decode(image: ImageBitmapSource, index: number): Promise<ImageBitmap> {
@@ -93,8 +115,9 @@ export function resizedSides(
 
 /** Return the mean value of the outermost pixels, which usually show the background. */
 function meanOfEdge(image: Uint8Array, { height, width, channels }: Target): number {
-  const edge = image.filter((_, at) => {
-    const [row, column] = [Math.floor(at / channels / width), Math.floor(at / channels) % width];
+  const edge = image.filter((_, index) => {
+    const row = Math.floor(index / channels / width);
+    const column = Math.floor(index / channels) % width;
     return row === 0 || column === 0 || row === height - 1 || column === width - 1;
   });
   return edge.reduce((sum, value) => sum + value, 0) / edge.length;

@@ -5,7 +5,7 @@
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Task, TaskSpec } from '../schemas/generated/protocol';
 import { moduleName } from './engine';
-import type { Images, Rows } from './safetensors';
+import type { Images, Rows } from './shards';
 
 /** The batch of one training step: examples of the shard, followed by examples that were generated from them. */
 export interface Batch {
@@ -80,6 +80,6 @@ const TASK_TYPES = new Map(Object.entries(MODULES).map(([path, open]) => [module
 export function taskTypeOf({ kind: name }: Pick<TaskSpec, 'kind'>): OpenKind {
   const open = TASK_TYPES.get(name);
   if (open !== undefined) return open;
-  const known = [...TASK_TYPES.keys()].sort().join(', ');
-  throw new TaskTypeError(`unknown kind of task ${JSON.stringify(name)}; available: ${known}. Reload the page.`);
+  const available = [...TASK_TYPES.keys()].sort().join(', ');
+  throw new TaskTypeError(`unknown kind of task ${JSON.stringify(name)}; available: ${available}. Reload the page.`);
 }

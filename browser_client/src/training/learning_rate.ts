@@ -61,8 +61,8 @@ function findInitializer(model: Uint8Array, name: string): number {
     if (graph.number !== MODEL_GRAPH || !('start' in graph)) continue;
     for (const tensor of readFields(model, graph.start, graph.end)) {
       if (tensor.number !== GRAPH_INITIALIZER || !('start' in tensor)) continue;
-      const at = findRawFloat(model, tensor.start, tensor.end, name);
-      if (at !== null) return at;
+      const offset = findRawFloat(model, tensor.start, tensor.end, name);
+      if (offset !== null) return offset;
     }
   }
   throw new OptimizerModelError(`the optimizer model has no float32 [1] initializer ${JSON.stringify(name)}`);
@@ -84,34 +84,35 @@ function findRawFloat(model: Uint8Array, start: number, end: number, name: strin
       raw = field.end - field.start === 4 ? field.start : null;
     }
   }
-  return named && type === FLOAT && dims.length === 1 && dims[0] === 1 ? raw : null;
+  const isOneFloat = type === FLOAT && dims.length === 1 && dims[0] === 1;
+  return named && isOneFloat ? raw : null;
 }
 
 /** Read the numbers and byte ranges among the fields of a message. Fields of other types are skipped. */
 function* readFields(model: Uint8Array, start: number, end: number): Generator<Field> {
-  let at = start;
-  while (at < end) {
-    const key = readVarint(model, at, end);
-    at = key.next;
+  let offset = start;
+  while (offset < end) {
+    const key = readVarint(model, offset, end);
+    offset = key.next;
     const number = Math.floor(key.value / 8);
     const wire = key.value % 8;
     if (wire === WireType.Varint) {
-      const { value, next } = readVarint(model, at, end);
-      at = next;
+      const { value, next } = readVarint(model, offset, end);
+      offset = next;
       yield { number, value };
       continue;
     }
     let size = wire === WireType.EightBytes ? 8 : 4;
     if (wire === WireType.Length) {
-      const length = readVarint(model, at, end);
-      at = length.next;
+      const length = readVarint(model, offset, end);
+      offset = length.next;
       size = length.value;
     } else if (wire !== WireType.EightBytes && wire !== WireType.FourBytes) {
       throw new OptimizerModelError('the optimizer model is not an ONNX model');
     }
-    if (size > end - at) throw new OptimizerModelError('the optimizer model is not an ONNX model: it is truncated');
-    if (wire === WireType.Length) yield { number, start: at, end: at + size };
-    at += size;
+    if (size > end - offset) throw new OptimizerModelError('the optimizer model is not an ONNX model: it is truncated');
+    if (wire === WireType.Length) yield { number, start: offset, end: offset + size };
+    offset += size;
   }
 }
 
@@ -119,12 +120,12 @@ function* readFields(model: Uint8Array, start: number, end: number): Generator<F
  * Read the number at an offset, and return it with the offset after it. Numbers above 2^53 are inexact, but no valid
  * model needs them.
  */
-function readVarint(model: Uint8Array, at: number, end: number): { readonly value: number; readonly next: number } {
+function readVarint(model: Uint8Array, offset: number, end: number): { readonly value: number; readonly next: number } {
   let value = 0;
-  for (let index = 0; index < MAX_VARINT_BYTES && at + index < end; index++) {
-    const byte = model[at + index]!;
+  for (let index = 0; index < MAX_VARINT_BYTES && offset + index < end; index++) {
+    const byte = model[offset + index]!;
     value += (byte & 0x7f) * 2 ** (7 * index);
-    if (byte < 0x80) return { value, next: at + index + 1 };
+    if (byte < 0x80) return { value, next: offset + index + 1 };
   }
   throw new OptimizerModelError('the optimizer model is not an ONNX model: a number has no end');
 }

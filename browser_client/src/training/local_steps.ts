@@ -58,32 +58,35 @@ export class CorrectedSteps {
   correct(stepped: Float32Array): void {
     const { learning_rate: rate, weight_decay: decay, momentum } = this.spec;
     const { strength, anchor } = this.pull;
-    const [parameters, change, velocity, drift] = [this.parameters, this.#change, this.#velocity, this.drift];
+    const parameters = this.parameters;
+    const change = this.#change;
+    const velocity = this.#velocity;
+    const drift = this.drift;
     const count = parameters.length - this.spec.statistics;
     parameters.set(stepped.subarray(count), count);
     // Storing a value in a Float32Array rounds it, too.
-    for (let at = 0; at < count; at++) change[at] = parameters[at]! - stepped[at]!;
+    for (let index = 0; index < count; index++) change[index] = parameters[index]! - stepped[index]!;
     if (decay > 0) {
       const factor = fround(rate * decay);
-      for (let at = 0; at < count; at++) change[at] = change[at]! + fround(factor * parameters[at]!);
+      for (let index = 0; index < count; index++) change[index] = change[index]! + fround(factor * parameters[index]!);
     }
     if (strength > 0) {
       const factor = fround(rate * strength);
-      for (let at = 0; at < count; at++) {
-        change[at] = change[at]! + fround(factor * fround(parameters[at]! - anchor[at]!));
+      for (let index = 0; index < count; index++) {
+        change[index] = change[index]! + fround(factor * fround(parameters[index]! - anchor[index]!));
       }
     }
     if (velocity !== null) {
       const factor = fround(momentum);
-      for (let at = 0; at < count; at++) {
-        velocity[at] = fround(factor * velocity[at]!) + change[at]!;
-        change[at] = velocity[at]!;
+      for (let index = 0; index < count; index++) {
+        velocity[index] = fround(factor * velocity[index]!) + change[index]!;
+        change[index] = velocity[index]!;
       }
     }
     if (drift !== null) {
       const factor = fround(rate);
-      for (let at = 0; at < count; at++) change[at] = change[at]! + fround(factor * drift[at]!);
+      for (let index = 0; index < count; index++) change[index] = change[index]! + fround(factor * drift[index]!);
     }
-    for (let at = 0; at < count; at++) parameters[at] = parameters[at]! - change[at]!;
+    for (let index = 0; index < count; index++) parameters[index] = parameters[index]! - change[index]!;
   }
 }

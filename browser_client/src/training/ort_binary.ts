@@ -1,4 +1,4 @@
-/** Loads a build of onnxruntime-web with its WebAssembly binary, and makes an engine for the CPU from it. */
+/** Loads a build of onnxruntime-web with its WebAssembly binary, for the engines in `engines/`. */
 import { withRetries } from '../objects/requests';
 import type { Manifest } from '../schemas/generated/manifest';
 import { type Engine, EngineError, type EngineFiles, type EngineMaker, type EngineOptions } from './engine';
@@ -15,7 +15,8 @@ const urlOf = (file: string, { wasmFolder, renamed }: EngineOptions): string => 
 /** Load one of the engines' files, and retry after failures. */
 function loadFile<T>(file: string, options: EngineOptions, load: (url: string) => Promise<T>): Promise<T> {
   const url = urlOf(file, options);
-  return options.retry?.(() => load(url), url) ?? withRetries(() => load(url));
+  const attempt = (): Promise<T> => load(url);
+  return options.retry ? options.retry(attempt, url) : withRetries(attempt);
 }
 
 /** Import one of the engines' own modules, and retry after failures. */
@@ -60,9 +61,14 @@ export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
   };
   return {
     whyNot: async () => ('WebAssembly' in globalThis ? null : 'this browser has no WebAssembly'),
-    label: async (options) =>
-      `onnxruntime-web ${(await runtime(options)).env.versions.web ?? ''} wasm, ${threadCount(options.threads)}`,
-    measure: async (options) => ({ speed: await measureGflops(await load(options), 'wasm'), cpuSpeed: null }),
+    async label(options) {
+      const { env } = await runtime(options);
+      return `onnxruntime-web ${env.versions.web ?? ''} wasm, ${threadCount(options.threads)}`;
+    },
+    async measure(options) {
+      const ort = await load(options);
+      return { speed: await measureGflops(ort, 'wasm'), cpuSpeed: null };
+    },
     open: async (manifest, files, options) => open(await load(options), manifest, files, options),
   };
 }

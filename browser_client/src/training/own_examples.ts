@@ -1,6 +1,6 @@
 /**
- * Training on examples that the person at this browser has added. The examples never leave the browser; the update
- * trained on them does.
+ * Describes the examples that the person at this browser has added, with what an update's metrics may report about them.
+ * The examples never leave the browser; the update trained on them does.
  *
  * A task without a shard is a visitor's place, and only such examples can fill it. In a run of simulated users, they
  * replace one user's examples in each round, and the update has the weight of that user.
@@ -45,8 +45,11 @@ export function withVerdicts(
   isEstimate: boolean,
 ): UpdateMetrics {
   if (verdicts === undefined) return metrics;
-  const wrong = verdicts.wasWrong.map((was, at) => was ?? metrics.predictions[at] !== labels[at]);
-  const added = wrong.filter((_, at) => verdicts.wasWrong[at] === null);
+  const wrong = verdicts.wasWrong.map((earlierVerdict, index) => {
+    const isWrongNow = metrics.predictions[index] !== labels[index];
+    return earlierVerdict ?? isWrongNow;
+  });
+  const added = wrong.filter((_, index) => verdicts.wasWrong[index] === null);
   return {
     ...metrics,
     mismatched_images: wrong.filter(Boolean).length,
@@ -54,25 +57,6 @@ export function withVerdicts(
     // An estimate is neither right nor wrong.
     corrected: isEstimate ? 0 : verdicts.corrected + added.filter(Boolean).length,
   };
-}
-
-/** A possible class of an example. `share` is its probability, from 0 to 1. */
-export interface Guess {
-  readonly index: number;
-  readonly share: number;
-}
-
-/** Return the logarithm of each class's probability. */
-export function logSoftmax(logits: Float32Array): number[] {
-  const largest = logits.reduce((a, b) => Math.max(a, b));
-  const sum = logits.reduce((total, logit) => total + Math.exp(logit - largest), 0);
-  return Array.from(logits, (logit) => logit - largest - Math.log(sum));
-}
-
-/** Return the `top` most probable classes of an example, the best first. */
-export function bestGuesses(logits: Float32Array, top = 3): readonly Guess[] {
-  const guesses = logSoftmax(logits).map((logarithm, index) => ({ index, share: Math.exp(logarithm) }));
-  return guesses.sort((a, b) => b.share - a.share || a.index - b.index).slice(0, top);
 }
 
 /**
@@ -91,3 +75,5 @@ export function withoutExampleData(metrics: UpdateMetrics, task: Task): UpdateMe
     own_examples: true,
   };
 }
+export type { Guess } from './logits'; // MOVED
+export { bestGuesses } from './logits'; // MOVED

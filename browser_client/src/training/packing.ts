@@ -1,4 +1,7 @@
-/** Turns the result of a task into what leaves the device: a plain update or a masked one. */
+/**
+ * Turns the result of a task into what leaves the device. In a plain run that is the encoded update. In a protected run
+ * it is masked, and comes with seals: the seeds of the masks, encrypted for the helpers who later unmask the sum.
+ */
 import type { Terms } from '../privacy/policy';
 import type { Task, TaskProtection, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import { encodeSums, encodeUpdate, withState } from './encoding';
@@ -32,11 +35,12 @@ const plain = (task: Task, { encoding }: TaskSpec): Packing => ({
 
 async function masked(task: Task, spec: TaskSpec, protection: TaskProtection): Promise<Packing> {
   // Only protected runs load the libraries for signatures and seals.
-  const terms = (await import('../privacy/statements')).termsOfTask(task, spec, protection);
+  const { termsOfTask } = await import('../privacy/statements');
+  const terms = termsOfTask(task, spec, protection);
   const { maskSums, maskUpdate } = await import('../privacy/masked_upload');
-  const pack: Packing['pack'] = (result) =>
-    result.sums
-      ? maskSums(result.sums, task, terms.helpers)
-      : maskUpdate(result, protection.clip_norm, task, terms.helpers);
+  const pack: Packing['pack'] = (result) => {
+    if (result.sums) return maskSums(result.sums, task, terms.helpers);
+    return maskUpdate(result, protection.clip_norm, task, terms.helpers);
+  };
   return { terms, pack };
 }

@@ -1,23 +1,30 @@
-/** Runs a gateway's tasks one after another: downloads their data, trains, and abandons tasks that were dropped. */
-import { MemoryFeatures, type FeatureCache } from '../objects/feature_cache';
+/**
+ * Runs a gateway's tasks one after another in the training worker, and reports each as `TrainerEvent`s.
+ *
+ * A task is one user's work in one round, and its lease identifies it. Its shard is the file with that user's examples.
+ * "Own" examples are those of the person at this browser, which take the place of a shard if `Admission` allows it.
+ */
+import { type FeatureCache, MemoryFeatures } from '../objects/feature_cache';
 import { type ObjectStore, sha256Hex } from '../objects/store';
 import { type Policy, RefusalError } from '../privacy/policy';
-import { parseJson } from '../schemas/checks';
 import { TOKENIZER } from '../schemas/generated/constants';
 import type { Manifest } from '../schemas/generated/manifest';
-import { type Ref, type Task, TaskSpec } from '../schemas/generated/protocol';
+import type { Ref, Task } from '../schemas/generated/protocol';
 import { Admission } from './admission';
 import { sumClasses } from './class_sums';
 import { messageOf } from './engine';
-import { EnginePool, Interrupted, type Job, type PoolOptions, yieldToEvents } from './engine_pool';
+import { EnginePool, type PoolOptions } from './engine_pool';
 import { Features } from './features';
-import { type Shard, type TaskType, taskTypeOf } from './kind';
-import { forwardBatch, parseManifest } from './manifest';
-import { bestGuesses, type OwnExamples, withVerdicts } from './own_examples';
-import { logitsOf } from './selection';
+import { Interrupted, yieldToEvents } from './interruption';
+import type { Shard } from './kind';
+import { bestGuesses, logitsOf } from './logits';
+import { parseManifest } from './manifest';
+import { forwardBatch } from './memory';
+import { type OwnExamples, withVerdicts } from './own_examples';
+import { type RoundInputs, Rounds } from './round_inputs';
 import { type OnProgress, runTask } from './task';
 import type { TrainerCommand, TrainerEvent } from './trainer';
-import { personalRanges, type Range, readVector } from './user_state';
+import { readVector } from './user_state';
 
 type GuessCommand = Extract<TrainerCommand, { readonly type: 'guess' }>;
 
@@ -35,6 +42,7 @@ export class TaskRunner {
   #ownShard: { readonly own: OwnExamples; readonly artifacts: string; readonly shard: Shard } | null = null;
   /** The shards of one run that a headless tab keeps in memory, by digest. */
   readonly #shards = new Map<string, Uint8Array<ArrayBuffer>>();
+  /** That run, and the bytes of the shards that were loaded for it. */
   #kept = { run: '', bytes: 0 };
   #queue: Promise<void> = Promise.resolve();
 
@@ -55,9 +63,9 @@ export class TaskRunner {
    * runs.
    */
   async prepare(task: Task): Promise<void> {
-    const own = ownObjects(task).filter(({ sha256 }) => !this.#shards.has(sha256));
-    this.objects.need('next task', [task.spec, ...own]);
-    await Promise.allSettled([this.#rounds.get(task.spec), ...own.map((ref) => this.objects.get(ref))]);
+    const missing = userObjects(task).filter(({ sha256 }) => !this.#shards.has(sha256));
+    this.objects.need('next task', [task.spec, ...missing]);
+    await Promise.allSettled([this.#rounds.get(task.spec), ...missing.map((ref) => this.objects.get(ref))]);
   }
 
   /** Open a model ahead of its first task. A failure is ignored, as in `prepare`. */
@@ -97,12 +105,15 @@ export class TaskRunner {
   async #train(lease: string, task: Task): Promise<void> {
     const started = performance.now();
     let ready = started;
-    this.objects.need('task', [task.spec, ...ownObjects(task)]);
+
+    // 1. Load the round, and check that the tab may train for it.
+    this.objects.need('task', [task.spec, ...userObjects(task)]);
     const round = await this.#rounds.get(task.spec);
     const { spec, manifest, taskType, base, control, personal } = round;
     const { terms, pack } = await this.#admission.admit(task, spec);
-    // Load the user's examples even if they are replaced. Otherwise a gateway that withholds them would see who has
-    // own ones.
+
+    // 2. Choose the examples. The user's are loaded even if they are replaced. Otherwise a gateway that withholds them
+    // would see who has own ones.
     const usersShard = task.shard && (await this.#shardBytes(task.run, task.shard));
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
@@ -123,6 +134,8 @@ export class TaskRunner {
       own: own !== null,
       terms,
     });
+
+    // 3. Train. If the engine fails, the next one starts over.
     const results = own === null ? this.results : this.#ownFeatures;
     const result = await this.engines.use(round.job, results, (engine, layers) => {
       ready = performance.now();
@@ -137,14 +150,12 @@ export class TaskRunner {
       if (spec.sums > 0) return sumClasses(inputs, taskType, engine, onProgress);
       return runTask(inputs, taskType, engine, onProgress, isOver);
     });
+
+    // 4. Pack the update.
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
-    const metrics = {
-      ...(own
-        ? withVerdicts(result.metrics, own, 'quantity' in manifest.model && Boolean(manifest.model.quantity))
-        : result.metrics),
-      fetch_s: (ready - started) / 1000,
-    };
+    const counted = own ? withVerdicts(result.metrics, own, estimatesQuantity(manifest)) : result.metrics;
+    const metrics = { ...counted, fetch_s: (ready - started) / 1000 };
     const upload = await pack({ ...result, metrics }, own !== null);
     const sha256 = await sha256Hex(upload.bytes);
     // The person may have demanded more during the training.
@@ -158,10 +169,13 @@ export class TaskRunner {
       this.#shards.clear();
       this.#kept = { run, bytes: 0 };
     }
-    const known = this.#shards.get(shard.sha256);
-    if (known !== undefined) return known;
+    const inMemory = this.#shards.get(shard.sha256);
+    if (inMemory !== undefined) return inMemory;
     const bytes = await this.objects.get(shard);
-    if (this.isHeadless && (this.#kept.bytes += shard.size) <= KEPT_SHARD_BYTES) this.#shards.set(shard.sha256, bytes);
+    if (this.isHeadless) {
+      this.#kept.bytes += shard.size;
+      if (this.#kept.bytes <= KEPT_SHARD_BYTES) this.#shards.set(shard.sha256, bytes);
+    }
     return bytes;
   }
 
@@ -214,14 +228,14 @@ export class TaskRunner {
         await engine.begin(weights, round.spec.learning_rate);
         const features = new Features(engine, layers, shard, atOnce, yieldToEvents);
         const all: Float32Array[] = [];
-        for (let at = 0; at < shard.count; at += atOnce) {
-          const count = Math.min(atOnce, shard.count - at);
-          const outputs = await engine.predict(await features.compute(at, at + count), count);
+        for (let start = 0; start < shard.count; start += atOnce) {
+          const count = Math.min(atOnce, shard.count - start);
+          const outputs = await engine.predict(await features.compute(start, start + count), count);
           all.push(...logitsOf(outputs, count, manifest.model.classes.length));
         }
         return all;
       });
-      this.emit({ type: 'guessed', id, guesses: logits.map((each) => bestGuesses(each, top)) });
+      this.emit({ type: 'guessed', id, guesses: logits.map((ofExample) => bestGuesses(ofExample, top)) });
     } catch (error) {
       this.emit({ type: 'no.guess', reason: messageOf(error) });
     }
@@ -229,71 +243,8 @@ export class TaskRunner {
 }
 
 /** Return the objects that only this task of its round needs. */
-function ownObjects({ shard, state }: Task): readonly Ref[] {
+function userObjects({ shard, state }: Task): readonly Ref[] {
   return [shard, state].filter((ref) => ref !== null);
 }
 
-interface RoundInputs {
-  readonly spec: TaskSpec;
-  readonly manifest: Manifest;
-  readonly job: Job;
-  readonly taskType: TaskType;
-  readonly base: Float32Array;
-  /** The server's control variate, or null for zeros. */
-  readonly control: Float32Array | null;
-  /** The positions of the parameters that stay with their user. */
-  readonly personal: readonly Range[];
-}
-
-/** Downloads the data that all tasks of a round share. */
-class Rounds {
-  #latest: { readonly spec: string; readonly inputs: Promise<RoundInputs> } | null = null;
-  /** The round that was loaded last. The next one often has the same manifest, and may have the same model. */
-  #loaded: RoundInputs | null = null;
-
-  constructor(
-    private readonly objects: ObjectStore,
-    private readonly engines: EnginePool,
-  ) {}
-
-  /**
-   * Return the data of the round with this spec. Only the data of the latest round is kept. After a failure, the next
-   * call tries again.
-   */
-  get(spec: Ref): Promise<RoundInputs> {
-    if (this.#latest?.spec !== spec.sha256) {
-      const round = { spec: spec.sha256, inputs: this.#fetch(spec) };
-      this.#latest = round;
-      round.inputs.catch(() => {
-        if (this.#latest === round) this.#latest = null;
-      });
-    }
-    return this.#latest!.inputs;
-  }
-
-  async #fetch(ref: Ref): Promise<RoundInputs> {
-    const { objects } = this;
-    const spec = parseJson(await objects.get(ref), TaskSpec, 'spec');
-    const openKind = taskTypeOf(spec);
-    const manifest =
-      this.#loaded?.spec.artifacts.sha256 === spec.artifacts.sha256
-        ? this.#loaded.manifest
-        : parseManifest(await objects.get(spec.artifacts));
-    const sameBase = this.#loaded?.spec.base_model.sha256 === spec.base_model.sha256 ? this.#loaded.base : null;
-    // Release another model before the download, because it can be large.
-    if (sameBase === null) this.#loaded = null;
-    const job = { artifacts: spec.artifacts.sha256, manifest, batch: spec.batch_size ?? 1 + spec.augmentations };
-    // Reject a model that cannot be trained here before downloading it.
-    await this.engines.choose(job);
-    objects.need('round', [spec.artifacts, spec.base_model, ...(spec.control === null ? [] : [spec.control])]);
-    const bytes = sameBase ?? (await objects.get(spec.base_model, spec.run));
-    const base = new Float32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / 4);
-    const control =
-      spec.control === null
-        ? null
-        : readVector(await objects.get(spec.control), base.length, "the server's control variate");
-    const personal = personalRanges(manifest.trainable, spec.personal);
-    this.#loaded = { spec, manifest, job, taskType: openKind(manifest.model), base, control, personal };
-    return this.#loaded;
-  }
-}
+const estimatesQuantity = ({ model }: Manifest): boolean => 'quantity' in model && Boolean(model.quantity);

@@ -7,8 +7,11 @@ type Area = readonly [left: number, top: number, width: number, height: number];
 const LONGEST_SIDE = 4096;
 
 /** Return the length of a side after the next step: `wanted` times a power of two, so that later steps halve it. */
-const nextSide = (side: number, wanted: number): number =>
-  Math.min(side, wanted * 2 ** Math.max(0, Math.ceil(Math.log2(Math.min(side, LONGEST_SIDE) / wanted)) - 1));
+function nextSide(side: number, wanted: number): number {
+  const halvings = Math.ceil(Math.log2(Math.min(side, LONGEST_SIDE) / wanted));
+  const laterHalvings = Math.max(0, halvings - 1);
+  return Math.min(side, wanted * 2 ** laterHalvings);
+}
 
 /**
  * Draw an image into an area, whose width and height are whole numbers, and close the image.
@@ -33,7 +36,8 @@ export function drawShrunk(context: Context, bitmap: ImageBitmap, area: Area): v
 export function drawCentre(context: Context, bitmap: ImageBitmap): void {
   const side = context.canvas.width;
   const scale = side / Math.min(bitmap.width, bitmap.height);
-  const [width, height] = [Math.round(bitmap.width * scale), Math.round(bitmap.height * scale)];
+  const width = Math.round(bitmap.width * scale);
+  const height = Math.round(bitmap.height * scale);
   drawShrunk(context, bitmap, [(side - width) >> 1, (side - height) >> 1, width, height]);
 }
 

@@ -53,7 +53,8 @@ export function whyCpuIsFaster({ speed, cpuSpeed }: Speed): string | null {
 export async function measureGflops(ort: Runtime, provider: 'wasm' | 'webgpu'): Promise<number> {
   const session = await ort.InferenceSession.create(fromBase64(PRODUCTS), { executionProviders: [provider] });
   try {
-    return await (provider === 'webgpu' ? Promise.race([measure(ort, session), rejectLate()]) : measure(ort, session));
+    if (provider === 'webgpu') return await Promise.race([measure(ort, session), rejectLate()]);
+    return await measure(ort, session);
   } finally {
     // Do not wait for the release: a device that hangs never responds.
     session.release().catch(() => undefined);
@@ -72,10 +73,12 @@ async function measure(ort: Runtime, session: Session): Promise<number> {
   const feeds = { x: filled(1), w: filled(1 / SIZE) };
   // Each value is the sum of 256 times 1/256, which is exactly 1 without rounding errors.
   const { y } = await session.run(feeds);
-  if (!(y!.data as Float32Array).every((value) => value === 1))
+  if (!(y!.data as Float32Array).every((value) => value === 1)) {
     throw new EngineError('it returns wrong matrix products');
+  }
   const started = performance.now();
-  let [runs, elapsed] = [0, 0];
+  let runs = 0;
+  let elapsed = 0;
   while (elapsed < MEASURE_MS) {
     await session.run(feeds);
     runs += 1;

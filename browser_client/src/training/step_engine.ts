@@ -97,9 +97,9 @@ class StepEngine implements Engine {
     this.#feeds = {
       parameters: this.#tensor(base, [count]),
       learning_rate: this.#tensor(Float32Array.of(rate), []),
-      ...(state > 0 ? { state: this.#tensor(new Float32Array(state * count), [state, count]) } : {}),
-      ...(anchored ? { anchor: this.#tensor(base, [count]) } : {}),
     };
+    if (state > 0) this.#feeds.state = this.#tensor(new Float32Array(state * count), [state, count]);
+    if (anchored) this.#feeds.anchor = this.#tensor(base, [count]);
   }
 
   async features(
@@ -110,11 +110,11 @@ class StepEngine implements Engine {
     const { prefix } = this.sessions;
     if (prefix === null) return inputs;
     const shape = inputShape(this.manifest.model);
-    return runInParts(this.manifest, inputs, count, this.spec.features, (part, examples) =>
-      'inputNames' in prefix
-        ? this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features')
-        : prefix.run(part, examples, isThinned),
-    );
+    const isOrtSession = 'inputNames' in prefix;
+    return runInParts(this.manifest, inputs, count, this.spec.features, (part, examples) => {
+      if (!isOrtSession) return prefix.run(part, examples, isThinned);
+      return this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features');
+    });
   }
 
   async predict(features: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array> {
@@ -142,14 +142,17 @@ class StepEngine implements Engine {
     const feeds = this.#currentFeeds();
     const { features: shape, outputs, state } = this.spec;
     const count = targets.length / sizeOf(outputs);
-    const step: Feeds = state > 0 ? { step: this.#tensor(Float32Array.of(++this.#steps), []) } : {};
-    const inputs = {
+    const inputs: Feeds = {
       features: this.#tensor(features, [count, ...shape]),
       targets: this.#tensor(targets, [count, ...outputs]),
-      ...step,
-      ...feeds,
     };
-    const wanted = ['loss', 'new_parameters', ...(state > 0 ? ['new_state'] : [])];
+    const wanted = ['loss', 'new_parameters'];
+    if (state > 0) {
+      this.#steps += 1;
+      inputs.step = this.#tensor(Float32Array.of(this.#steps), []);
+      wanted.push('new_state');
+    }
+    Object.assign(inputs, feeds);
     const results = await this.#orDeviceLost(this.sessions.step.run(inputs, wanted));
     for (const name of ['parameters', 'state']) {
       const result = results[`new_${name}`];
@@ -161,7 +164,9 @@ class StepEngine implements Engine {
   }
 
   async parameters(): Promise<Float32Array<ArrayBuffer>> {
-    return new Float32Array((await this.#orDeviceLost(this.#currentFeeds().parameters!.getData())) as Float32Array);
+    const { parameters } = this.#currentFeeds();
+    const values = await this.#orDeviceLost(parameters!.getData());
+    return new Float32Array(values as Float32Array);
   }
 
   async release(): Promise<void> {
@@ -186,7 +191,8 @@ class StepEngine implements Engine {
 
   /** Run a session on a part of the examples and return one of its results. */
   async #run(session: Ort.InferenceSession, feeds: Feeds, wanted: string): Promise<Float32Array> {
-    return (await this.#orDeviceLost(session.run(feeds, [wanted])))[wanted]!.data as Float32Array;
+    const results = await this.#orDeviceLost(session.run(feeds, [wanted]));
+    return results[wanted]!.data as Float32Array;
   }
 
   /** Wait for work on the device. Throws EngineError if it fails or the GPU is lost. */
@@ -207,11 +213,11 @@ class StepEngine implements Engine {
  */
 export function softTargets(labels: readonly number[], classes: number, smoothing: number): Float32Array {
   const targets = new Float32Array(labels.length * classes).fill(smoothing / classes);
-  for (const [at, label] of labels.entries()) {
+  for (const [index, label] of labels.entries()) {
     if (!(Number.isInteger(label) && label >= 0 && label < classes)) {
       throw new EngineError(`the label ${label} is not a class from 0 to ${classes - 1}`);
     }
-    targets[at * classes + label] = 1 - smoothing + smoothing / classes;
+    targets[index * classes + label] = 1 - smoothing + smoothing / classes;
   }
   return targets;
 }

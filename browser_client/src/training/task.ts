@@ -1,12 +1,17 @@
-/** Trains one task, in the same steps as agents/core/learning/task.py. */
+/**
+ * Trains one task, which is one user's work in one round, in the same steps as agents/core/learning/task.py. The task
+ * contains the user's labels, the shard their examples, and the spec the settings of the round.
+ */
 import { CheckError } from '../schemas/checks';
 import { MAX_LOSSES } from '../schemas/generated/constants';
 import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
-import { Features, type FrozenLayers, TrainingSteps, withJoinedRepetitions } from './features';
+import { Features } from './features';
+import type { FrozenLayers } from './frozen_layers';
 import type { Shard, TaskType } from './kind';
 import { CorrectedSteps, correctsSteps } from './local_steps';
 import { selectExamples } from './selection';
+import { TrainingSteps, withJoinedRepetitions } from './steps';
 import { difference, newState, type Range, replaceRanges } from './user_state';
 
 /**
@@ -63,6 +68,62 @@ export const REPORT_MS = 1_000;
  */
 export type OnProgress = (progress: TaskProgress, predictions: readonly number[]) => Promise<void> | void;
 
+/** Holds the progress of one task, and passes it to `onProgress`. */
+class Reporter {
+  readonly predictions: number[] = [];
+  progress: TaskProgress = {
+    phase: 'predict',
+    images_seen: 0,
+    mismatched_images: 0,
+    trained_images: 0,
+    loss: null,
+    share: 0,
+  };
+
+  constructor(
+    private readonly onProgress: OnProgress,
+    private reportedAt: number,
+  ) {}
+
+  /** Change the progress without reporting it yet. */
+  note(changes: Partial<TaskProgress>): void {
+    this.progress = { ...this.progress, ...changes };
+  }
+
+  async report(changes: Partial<TaskProgress> = {}): Promise<void> {
+    this.note(changes);
+    this.reportedAt = performance.now();
+    await this.onProgress(this.progress, this.predictions);
+  }
+
+  readonly reportIfLate = async (): Promise<void> => {
+    if (performance.now() - this.reportedAt >= REPORT_MS) await this.report();
+  };
+}
+
+/** Predict all examples into `reporter.predictions`. Return their features, which the training reuses. */
+async function predictAll(
+  inputs: TaskInputs,
+  taskType: TaskType,
+  engine: Engine,
+  reporter: Reporter,
+): Promise<Features> {
+  const { task, shard, layers = null, keptValues } = inputs;
+  const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
+  const features = new Features(engine, layers, shard, atOnce, reporter.reportIfLate, keptValues);
+  let mismatched = 0;
+  for (let start = 0; start < shard.count; start += atOnce) {
+    await reporter.reportIfLate();
+    const end = Math.min(shard.count, start + atOnce);
+    const outputs = await engine.predict(await features.compute(start, end), end - start);
+    const classes = taskType.predictions(outputs, end - start);
+    reporter.predictions.push(...classes);
+    mismatched += selectExamples(classes, task.labels.slice(start, end), 'mismatched').length;
+    reporter.note({ images_seen: end, mismatched_images: mismatched });
+  }
+  return features;
+}
+
 /**
  * Predict all examples. Then train for the task's epochs on those that the spec selects.
  * `isOver` is called after each step. If it returns true, the result is what has been trained so far. Throws CheckError
@@ -80,94 +141,78 @@ export async function runTask(
     throw new CheckError(`task: ${task.labels.length} labels for ${shard.count} examples`);
   }
   const started = performance.now();
-  const base = state === null || personal.length === 0 ? inputs.base : replaceRanges(inputs.base, state, personal);
+  const reporter = new Reporter(onProgress, started);
+
+  // 1. Predict with the round's model, in which the user's personal parameters replace the shared ones.
+  const hasPersonalValues = state !== null && personal.length > 0;
+  const base = hasPersonalValues ? replaceRanges(inputs.base, state, personal) : inputs.base;
   await engine.begin(base, spec.learning_rate);
-  const predictions: number[] = [];
-  let progress: TaskProgress = {
-    phase: 'predict',
-    images_seen: 0,
-    mismatched_images: 0,
-    trained_images: 0,
-    loss: null,
-    share: 0,
-  };
-  let reported = started;
-  const report = async (changes: Partial<TaskProgress> = {}): Promise<void> => {
-    progress = { ...progress, ...changes };
-    reported = performance.now();
-    await onProgress(progress, predictions);
-  };
-  const reportIfLate = async (): Promise<void> => {
-    if (performance.now() - reported >= REPORT_MS) await report();
-  };
-  const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
-  const shardFeatures = new Features(engine, inputs.layers ?? null, shard, atOnce, reportIfLate, inputs.keptValues);
-  for (let at = 0; at < shard.count; at += atOnce) {
-    await reportIfLate();
-    const end = Math.min(shard.count, at + atOnce);
-    const outputs = await engine.predict(await shardFeatures.compute(at, end), end - at);
-    const classes = taskType.predictions(outputs, end - at);
-    predictions.push(...classes);
-    const { length } = selectExamples(classes, task.labels.slice(at, end), 'mismatched');
-    progress = { ...progress, images_seen: end, mismatched_images: progress.mismatched_images + length };
-  }
-  const mismatched = progress.mismatched_images;
+  const shardFeatures = await predictAll(inputs, taskType, engine, reporter);
+  const { predictions } = reporter;
   const chosen = selectExamples(predictions, task.labels, spec.select);
   const predicted = performance.now();
-  await report();
-  progress = { ...progress, phase: 'train' };
+  await reporter.report();
+  reporter.note({ phase: 'train' });
 
+  // 2. Plan the steps. Ditto goes through them a second time, for the user's personal model.
   const epochs = task.epochs ?? spec.epochs;
   const passes = spec.ditto > 0 ? 2 * epochs : epochs;
   const steps = new TrainingSteps(shardFeatures, () => shard.batches(chosen, task, spec), passes > 1);
   const toTrain = chosen.length * (1 + spec.augmentations) * passes;
-  const losses: number[] = [];
-  let trained = 0;
   const drift = spec.has_control ? difference(control, state, base.length) : null;
   const pull = { strength: spec.proximal, anchor: base };
   const corrected = correctsSteps(spec) ? new CorrectedSteps(engine, spec, base, pull, drift) : null;
-  const sums = spec.corrections === 'fast' && spec.ditto === 0 && corrected === null && engine.trainSummed;
-  const planned = steps.epochs(epochs);
-  for await (const { examples, features, targets } of sums ? withJoinedRepetitions(planned) : planned) {
-    const loss = await (sums && examples === 0
-      ? engine.trainSummed!(features, targets)
-      : (corrected ?? engine).trainStep(features, targets));
+  const hasPlainSteps = spec.ditto === 0 && corrected === null;
+  const joinsRepetitions = spec.corrections === 'fast' && hasPlainSteps && engine.trainSummed !== undefined;
+  const planned = joinsRepetitions ? withJoinedRepetitions(steps.epochs(epochs)) : steps.epochs(epochs);
+
+  // 3. Train.
+  const trainer = corrected ?? engine;
+  const losses: number[] = [];
+  let trained = 0;
+  for await (const { examples, features, targets } of planned) {
+    const isJoined = joinsRepetitions && examples === 0;
+    const loss = isJoined ? await engine.trainSummed!(features, targets) : await trainer.trainStep(features, targets);
     losses.push(loss);
     trained += examples;
-    const share = trained / toTrain;
-    await report({ trained_images: trained, loss, share });
+    await reporter.report({ trained_images: trained, loss, share: trained / toTrain });
     if (isOver()) break;
   }
-  const final = losses.length === 0 ? base : (corrected?.parameters ?? (await engine.parameters()));
+
+  // 4. Take the update. Personal parameters are no part of it.
+  let final = base;
+  if (losses.length > 0) final = corrected ? corrected.parameters : await engine.parameters();
   const delta = difference(final, base, base.length);
   for (const [start, end] of personal) delta.fill(0, start, end);
   const trainEnded = performance.now();
 
-  /** Train the user's own model of Ditto in the same steps. The metrics do not include them. */
+  // 5. Compute the user's new state. With Ditto it is a personal model, whose steps the metrics do not include.
   const trainPersonalModel = async (): Promise<Float32Array<ArrayBuffer>> => {
     const start = state ?? base;
     const model = new CorrectedSteps(engine, spec, start, { strength: spec.ditto, anchor: base });
-    let [count, repeated] = [0, 0];
+    let count = 0;
+    let repeated = 0;
     if (losses.length > 0) await engine.begin(start, spec.learning_rate);
     for await (const { examples, features, targets } of steps.epochs(epochs)) {
       // The time limit may have ended the normal training early.
-      if (count++ === losses.length) break;
+      if (count === losses.length) break;
+      count += 1;
       await model.trainStep(features, targets);
       repeated += examples;
-      await report({ share: (trained + repeated) / toTrain });
+      await reporter.report({ share: (trained + repeated) / toTrain });
     }
     return model.parameters;
   };
+  const outcome = { spec, base, final, state, drift, personal, steps: losses.length };
+  const nextState = spec.ditto > 0 ? await trainPersonalModel() : newState(outcome);
+
   return {
     delta,
-    state:
-      spec.ditto > 0
-        ? await trainPersonalModel()
-        : newState({ spec, base, final, state, drift, personal, steps: losses.length }),
+    state: nextState,
     metrics: {
       predictions,
       examples: task.labels.filter((label) => label !== null).length,
-      mismatched_images: mismatched,
+      mismatched_images: reporter.progress.mismatched_images,
       trained_images: trained,
       loss_first: losses[0] ?? null,
       loss_last: losses.at(-1) ?? null,
@@ -182,5 +227,8 @@ export async function runTask(
 /** Return all values, or `maximum` of them, evenly spaced from the first to the last. */
 function sampleEvenly<T>(values: readonly T[], maximum: number): readonly T[] {
   if (values.length <= maximum) return values;
-  return Array.from({ length: maximum }, (_, at) => values[Math.floor((at * (values.length - 1)) / (maximum - 1))]!);
+  return Array.from(
+    { length: maximum },
+    (_, index) => values[Math.floor((index * (values.length - 1)) / (maximum - 1))]!,
+  );
 }

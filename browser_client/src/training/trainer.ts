@@ -1,10 +1,13 @@
-/** The messages between the page and its training worker, and the class with which the page uses the worker. */
-import { MAX_RETRIES, retryDelayMs } from '../objects/requests';
+/**
+ * The protocol between a page and its training worker: the page posts commands, and the worker answers with events. Both
+ * name a task by its lease, the token under which the gateway has assigned it.
+ */
 import type { Policy, Terms } from '../privacy/policy';
 import type { Ref, Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import type { EngineOptions } from './engine';
 import type { Exhibit } from './kind';
-import type { Guess, OwnExamples } from './own_examples';
+import type { Guess } from './logits';
+import type { OwnExamples } from './own_examples';
 import type { TaskProgress } from './task';
 
 /** How a worker computes, and how much it stores on the device. */
@@ -125,92 +128,4 @@ export interface Trainer {
   /** Stop the trainer immediately. No events follow. */
   end(): void;
 }
-
-/** A trainer in a web worker. A training step blocks its thread, and the page must stay responsive. */
-export class WorkerTrainer implements Trainer {
-  onEvent: (event: TrainerEvent) => void = () => undefined;
-  onCrash: (reason: string) => void = () => undefined;
-  readonly #worker: RestartingWorker;
-
-  constructor(make: () => WorkerLike) {
-    this.#worker = new RestartingWorker(
-      make,
-      (data) => this.onEvent(data as TrainerEvent),
-      (reason) => this.onCrash(reason),
-    );
-  }
-
-  post(command: TrainerCommand): void {
-    this.#worker.post(command);
-  }
-
-  end(): void {
-    this.#worker.end();
-  }
-}
-
-/** The members of Worker that are used, so that tests can supply a fake. */
-export type WorkerLike = Pick<Worker, 'postMessage' | 'terminate' | 'onmessage' | 'onerror'>;
-
-/**
- * A web worker that is re-created if it fails to load. A new worker fetches its modules again, so a failed request is
- * not final.
- */
-export class RestartingWorker {
-  #worker: WorkerLike;
-  #attempt = 0;
-  #ended = false;
-  /**
-   * Messages to send again after a restart. Null after the first message from the worker, which proves that it has
-   * loaded.
-   */
-  #unconfirmed: unknown[] | null = [];
-
-  /** `onCrash` receives the browser's error message if the worker never loads, or fails later. */
-  constructor(
-    private readonly make: () => WorkerLike,
-    private readonly onMessage: (data: unknown) => void,
-    private readonly onCrash: (reason: string) => void,
-    private readonly later: (work: () => void, ms: number) => void = (work, ms) => void setTimeout(work, ms),
-  ) {
-    this.#worker = this.#create();
-  }
-
-  post(message: unknown): void {
-    this.#unconfirmed?.push(message);
-    this.#worker.postMessage(message);
-  }
-
-  /** Terminate the worker, and do not restart it. */
-  end(): void {
-    this.#ended = true;
-    this.#worker.onmessage = this.#worker.onerror = null;
-    this.#worker.terminate();
-  }
-
-  #create(): WorkerLike {
-    const worker = this.make();
-    worker.onmessage = ({ data }: MessageEvent<unknown>) => {
-      this.#unconfirmed = null;
-      this.onMessage(data);
-    };
-    worker.onerror = (error) => {
-      if (this.#unconfirmed === null || this.#attempt >= MAX_RETRIES) {
-        // The browser gives no message for a script that could not be fetched.
-        this.onCrash(error.message || 'it did not load');
-        return;
-      }
-      error.preventDefault();
-      worker.onmessage = worker.onerror = null;
-      worker.terminate();
-      this.later(() => this.#restart(), retryDelayMs(this.#attempt++));
-    };
-    return worker;
-  }
-
-  #restart(): void {
-    if (this.#ended) return;
-    this.#worker = this.#create();
-    for (const message of this.#unconfirmed ?? []) this.#worker.postMessage(message);
-  }
-}
+export type { WorkerLike } from './restarting_worker'; // MOVED

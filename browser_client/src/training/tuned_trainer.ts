@@ -68,7 +68,10 @@ export class TunedTrainer implements Trainer {
   }
 
   #forwardEvents(trainer: Trainer): Trainer {
-    trainer.onEvent = (event) => (event.type === 'measured' ? void this.#tune(event) : this.onEvent(event));
+    trainer.onEvent = (event) => {
+      if (event.type === 'measured') void this.#tune(event);
+      else this.onEvent(event);
+    };
     trainer.onCrash = (reason) => this.onCrash(reason);
     return trainer;
   }
@@ -88,7 +91,9 @@ export class TunedTrainer implements Trainer {
       tried.push(candidate);
     }
     const best = fewestFastThreads(tried);
-    for (const { trainer } of tried) if (trainer !== best.trainer || this.#hasEnded) trainer.end();
+    for (const { trainer } of tried) {
+      if (trainer !== best.trainer || this.#hasEnded) trainer.end();
+    }
     if (this.#hasEnded) return;
     if (best.trainer !== this.#trainer) this.#lasting.forEach((command) => best.trainer.post(command));
     this.#trainer = this.#forwardEvents(best.trainer);

@@ -44,7 +44,9 @@ export function difference(
   count: number,
 ): Float32Array<ArrayBuffer> {
   const result = first === null ? new Float32Array(count) : first.slice(0, count);
-  if (second !== null) for (let at = 0; at < count; at++) result[at]! -= second[at]!;
+  if (second !== null) {
+    for (let index = 0; index < count; index++) result[index]! -= second[index]!;
+  }
   return result;
 }
 
@@ -74,8 +76,8 @@ export function newState(task: TrainedTask): Float32Array<ArrayBuffer> | null {
   }
   // This is option II of SCAFFOLD. The subtraction from 0 gives no negative zero, as in Python.
   const divisor = Math.fround(steps * spec.learning_rate);
-  for (let at = 0; at < control.length - spec.statistics; at++) {
-    control[at] = 0 - drift[at]! + Math.fround(Math.fround(base[at]! - final[at]!) / divisor);
+  for (let index = 0; index < control.length - spec.statistics; index++) {
+    control[index] = 0 - drift[index]! + Math.fround(Math.fround(base[index]! - final[index]!) / divisor);
   }
   return control;
 }

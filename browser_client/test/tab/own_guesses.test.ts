@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { OwnGuesses } from '../../src/tab/participation';
+import { OwnGuesses } from '../../src/tab/own_guesses';
 
 const answer = (id: number, index: number) => ({ type: 'guessed', id, guesses: [[{ index, share: 1 }]] }) as const;
 

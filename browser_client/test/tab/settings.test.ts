@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
+import { socketUrl } from '../../src/gateway/address';
 import { NAME } from '../../src/schemas/generated/constants';
-import { type BrowserEnvironment, readSettings, type Settings, socketUrl } from '../../src/tab/settings';
+import { type BrowserEnvironment, readSettings, type Settings } from '../../src/tab/settings';
 
 function memory(): BrowserEnvironment['session'] {
   const kept = new Map<string, string>();

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { decodeFile } from '../../src/texts/encode';
+import { decodeFile } from '../../src/texts/decode';
 
 test('text files of Windows and of spreadsheets are decoded', () => {
   const utf16 = Uint8Array.of(0xff, 0xfe, 0xfc, 0, 0x35, 0);

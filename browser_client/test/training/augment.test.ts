@@ -1,7 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { sha256Hex } from '../../src/objects/store';
 import type { AugmentationSpec } from '../../src/schemas/generated/protocol';
-import { augment, mix } from '../../src/training/augment';
+import { augment } from '../../src/training/augment';
+import { mix } from '../../src/training/random';
 import { bytes, pattern, vectors } from '../vectors';
 
 interface Case {

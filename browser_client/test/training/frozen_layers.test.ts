@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { MemoryFeatures } from '../../src/objects/feature_cache';
 import type { Manifest } from '../../src/schemas/generated/manifest';
-import { FrozenLayers, nameLayers } from '../../src/training/features';
+import { FrozenLayers, nameLayers } from '../../src/training/frozen_layers';
 import type { Shard } from '../../src/training/kind';
 
 /** Frozen layers that return the double of each value, and record the inputs that they process. */

@@ -1,8 +1,8 @@
 import { setFlagsFromString } from 'node:v8';
 import { expect, test } from 'vitest';
 import { hasRelaxedSimd, type Kernels, loadKernels, newMemory } from '../../src/training/vit/kernels';
-import { ProductTimer, TIMER_BYTES } from '../../src/training/vit/kernels';
 import { correctVariants } from '../../src/training/vit/known_products';
+import { ProductTimer, TIMER_BYTES } from '../../src/training/vit/product_timer';
 
 if (!hasRelaxedSimd()) setFlagsFromString('--experimental-wasm-relaxed-simd');
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import type { Manifest } from '../../src/schemas/generated/manifest';
-import { forwardBatch, memoryNeed, whyTooLarge } from '../../src/training/manifest';
+import { forwardBatch, memoryNeed, whyTooLarge } from '../../src/training/memory';
 
 const file = (size: number) => ({ size, sha256: 'a'.repeat(64) });
 const GIB = 2 ** 30;

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import type { Task, UpdateMetrics } from '../../src/schemas/generated/protocol';
-import { bestGuesses, withoutExampleData } from '../../src/training/own_examples';
-import { readImages, writeImages } from '../../src/training/safetensors';
-import { logitsOf } from '../../src/training/selection';
+import { bestGuesses, logitsOf } from '../../src/training/logits';
+import { withoutExampleData } from '../../src/training/own_examples';
+import { readImages, writeImages } from '../../src/training/shards';
 
 test('the most probable classes of each image come first, with their probabilities', () => {
   const [first, second] = logitsOf(new Float32Array([0, 1, 2, 3, 5, 5, 5, 5]), 2, 4).map((logits) =>

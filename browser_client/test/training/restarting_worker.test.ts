@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { MAX_RETRIES, retryDelayMs, withRetries } from '../../src/objects/requests';
-import { RestartingWorker, type WorkerLike } from '../../src/training/trainer';
+import { RestartingWorker, type WorkerLike } from '../../src/training/restarting_worker';
 
 class FakeWorker implements WorkerLike {
   onmessage: WorkerLike['onmessage'] = null;

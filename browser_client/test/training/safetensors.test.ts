@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { imageAt, readImages } from '../../src/training/safetensors';
+import { imageAt, readImages } from '../../src/training/shards';
 
 function file(header: unknown, data: readonly number[]): Uint8Array<ArrayBuffer> {
   const text = new TextEncoder().encode(JSON.stringify(header));

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { argmax, predictBatchSize, selectExamples, shuffledBatches } from '../../src/training/selection';
+import { argmax, predictBatchSize } from '../../src/training/logits';
+import { selectExamples, shuffledBatches } from '../../src/training/selection';
 
 describe('the examples to train on', () => {
   test('are the misclassified ones, or all that have a label, in their order', () => {

@@ -5,7 +5,7 @@ import { augment } from '../../src/training/augment';
 import type { Engine } from '../../src/training/engine';
 import { taskTypeOf } from '../../src/training/kind';
 import { pixelTable, toPixelValues } from '../../src/training/kinds/image_classification';
-import type { Images } from '../../src/training/safetensors';
+import type { Images } from '../../src/training/shards';
 import { REPORT_MS, runTask, type TaskInputs, type TaskProgress } from '../../src/training/task';
 import { shardOf, vectors } from '../vectors';
 

@@ -3,7 +3,7 @@
  * a run with visitors, and `joining` for any other run. The views are a second script. In a run with visitors, only the
  * small `Front` is shown at first, and that script loads when somebody uses it.
  */
-import { gatewayBase } from '../../tab/settings';
+import { gatewayBase } from '../../gateway/address';
 import { isFullAddress, reachableUrl } from '../address';
 import type { Example } from '../api';
 import type { ClientState } from '../client';

@@ -95,8 +95,9 @@ export function teaching(host: Host<ModelState>): void {
     const examples = Object.fromEntries((cards ?? []).map((card) => [card.name, card.count()]));
     state = Object.freeze({ ...state, ...changes, examples });
     const { phase, share, loss, error } = state;
-    for (const { node, name } of cards ?? [])
+    for (const { node, name } of cards ?? []) {
       (node.firstChild as HTMLElement).dataset.count = wording.number(examples[name]!);
+    }
 
     const result = isStale ? text('changed') : text('trained');
     const sentences: Record<string, string> = { loading: text('loading'), training: text('training'), trained: result };
@@ -171,7 +172,7 @@ export function teaching(host: Host<ModelState>): void {
   async function fitFromStart(cancelled: AbortSignal): Promise<void> {
     const { model, initial } = await load();
     const examples = cards!.map((card) => card.examples(model.about));
-    const labels = examples.flatMap((ofClass, at) => ofClass.map(() => at));
+    const labels = examples.flatMap((ofClass, index) => ofClass.map(() => index));
     cancelled.throwIfAborted();
     isStale = false;
     set({ phase: 'training', share: 0, loss: null, predictions: [] });

@@ -82,9 +82,9 @@ export class CountOnce implements Rule {
 
   arrivedIn(ledger: Ledger, entry: Entry): number | null {
     const accepted = unsettled(ledger).filter(({ isAccepted }) => isAccepted);
-    const isReplaced = (update: Unsettled, at: number): boolean =>
-      accepted.slice(at + 1).some(({ round, token }) => round === update.round && token === update.token);
-    const counting = accepted.find((update, at) => has(update, entry) && !isReplaced(update, at));
+    const isReplaced = (update: Unsettled, index: number): boolean =>
+      accepted.slice(index + 1).some(({ round, token }) => round === update.round && token === update.token);
+    const counting = accepted.find((update, index) => has(update, entry) && !isReplaced(update, index));
     return entry.inModel?.[entry.index] ?? counting?.round ?? null;
   }
 
@@ -123,7 +123,7 @@ function newestRound(ledger: Ledger, polled: Round): Round {
 function settle(ledger: Ledger, round: number, receipt: Receipt): void {
   const counted = unsettled(ledger).filter(({ place, sha256 }) => receipt.counted[place] === sha256);
   for (const { id, index } of counted.flatMap(({ answers }) => answers)) {
-    const entry = ledger.entries.find((each) => each.id === id);
+    const entry = ledger.entries.find((kept) => kept.id === id);
     if (entry) entry.inModel = { ...entry.inModel, [index]: round };
   }
   ledger.unsettled = unsettled(ledger).filter((update) => update.round !== round);

@@ -25,11 +25,11 @@ export function deleteEntries(ledger: Ledger, deleted: readonly Entry[]): void {
 
 /** Note that examples are sent in a round. Only the first prediction for each one counts as right or wrong. */
 export function noteUse(ledger: Ledger, batch: readonly Entry[], round: number, predictions: readonly number[]): void {
-  for (const [at, sent] of batch.entries()) {
-    const entry = ledger.entries.find((each) => isSameAnswer(each, sent))!;
+  for (const [index, sent] of batch.entries()) {
+    const entry = ledger.entries.find((kept) => isSameAnswer(kept, sent))!;
     if (!entry.rounds.includes(round)) entry.rounds = [...entry.rounds, round];
     if (entry.wasWrong !== null) continue;
-    entry.wasWrong = predictions[at] !== entry.index;
+    entry.wasWrong = predictions[index] !== entry.index;
     ledger.judged += 1;
     if (entry.wasWrong) ledger.corrected += 1;
   }

@@ -16,7 +16,7 @@ export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: A
   const { places } = model;
   const entries = ledger?.entries ?? [];
   const rounds = entries.map((entry) => rule.arrivedIn(ledger!, entry));
-  const underway = entries.filter((_, at) => rounds[at] === null);
+  const underway = entries.filter((_, index) => rounds[index] === null);
   const answers = entries.length > 0 ? fateOf(underway, ledger!, rule, model, activity) : null;
   const missing = places ? Math.max(0, places.count - places.taken) : 0;
   const isDoneForThisRound = answers === 'arrived' || answers === 'nextRound';
@@ -30,7 +30,7 @@ export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: A
   return {
     text: textOf(status),
     status,
-    examples: entries.map((entry, at) => shown(kept, entry, rounds[at] !== null)),
+    examples: entries.map((entry, index) => shown(kept, entry, rounds[index] !== null)),
     missing,
     model: model.round,
     open: status.end === null,

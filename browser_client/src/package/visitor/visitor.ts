@@ -11,7 +11,7 @@
 import { sleep } from '../../objects/requests';
 import { offerOf, readStatement } from '../../privacy/offer';
 import type { SharedModel } from '../../schemas/generated/gateway';
-import { joinShards } from '../../training/safetensors';
+import { joinShards } from '../../training/shards';
 import type { ClientOptions, Offer, Phase, VisitorState } from '../api';
 import type { FedbusError } from '../errors';
 import type { Gateway, RunLine, Survey } from '../gateway';

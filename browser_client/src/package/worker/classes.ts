@@ -31,7 +31,7 @@ export function classesOf(manifest: Manifest, pageClasses: readonly string[] | n
     const hint = 'Build a model with more outputs.';
     throw new InputError('options', `there are ${names.length} classes for ${model.classes.length} outputs`, hint);
   }
-  const free = [...model.classes.keys()].filter((at) => !names.includes(model.classes[at]!));
+  const free = [...model.classes.keys()].filter((index) => !names.includes(model.classes[index]!));
   const outputs = names.map((name) => (model.classes.includes(name) ? model.classes.indexOf(name) : free.shift()!));
   return { names, outputs };
 }

@@ -6,9 +6,9 @@ import { CheckError } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
 import { targetOf, toImages } from '../../training/image_files';
+import { nearest } from '../../training/levels';
 import { inputShape, sizeOf } from '../../training/manifest';
-import { writeImages, writeTokens, writeVectors } from '../../training/safetensors';
-import { nearest } from '../../training/selection';
+import { writeImages, writeTokens, writeVectors } from '../../training/shards';
 import type { Labelled, SentExample } from './messages';
 import { continuesTexts, inputOf, quantityOf } from './model_traits';
 import { InputError } from './problems';
@@ -63,8 +63,9 @@ export class Converter {
     const bytesPerValue = input === 'images' ? 1 : 4;
     const most = Math.min(MAX_EXAMPLES, Math.floor(MAX_BYTES / size / bytesPerValue));
     if (count === 0) throw new InputError('examples', 'there are no examples', 'Give at least one.');
-    if (count > most)
+    if (count > most) {
       throw new InputError('examples', `${count} examples are more than ${most}`, 'Give them in parts.');
+    }
     // A text can also be given as a vector of token ids.
     const accepted = input === 'texts' ? [input, 'vectors'] : [input];
     const wrong = examples.findIndex((example) => !accepted.includes(typeOf(example)));
@@ -165,16 +166,16 @@ function joinVectors(vectors: readonly ArrayLike<number>[], size: number): Float
     if (vector.length !== size) {
       throw new InputError('examples', `example ${index} has ${vector.length} values, but the model takes ${size}`);
     }
-    for (let at = 0; at < size; at++) {
-      const value = vector[at]!;
+    for (let position = 0; position < size; position++) {
+      const value = vector[position]!;
       if (typeof value !== 'number' || !Number.isFinite(Math.fround(value))) {
         throw new InputError(
           'examples',
-          `value ${at} of example ${index} is not a finite number`,
+          `value ${position} of example ${index} is not a finite number`,
           'Replace missing values, and convert texts.',
         );
       }
-      data[index * size + at] = value;
+      data[index * size + position] = value;
     }
   }
   return data;

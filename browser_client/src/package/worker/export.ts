@@ -44,10 +44,10 @@ export async function exportModel(
   written.files = Object.fromEntries(roles.map((role) => [role, written.files[role]!]));
   written.files[TRAINABLE]!.sha256 = await sha256Hex(trainable);
 
-  const renamed = new Map(outputs.map((output, at) => [output, names[at]!]));
+  const renamed = new Map(outputs.map((output, index) => [output, names[index]!]));
   const classes = manifest.model.classes.map((name, output) => renamed.get(output) ?? name);
   written.model.classes = classes;
-  const usesAll = classes.every((name, at) => name === names[at]);
+  const usesAll = classes.every((name, index) => name === names[index]);
   const base = { ...written.base, used_classes: usesAll ? undefined : names };
   contents[MANIFEST] = new TextEncoder().encode(JSON.stringify({ ...written, engines, prefix: null, base }, null, 2));
   // Weights hardly compress.

@@ -5,7 +5,8 @@
  * results, which are called features. fit_plan.ts decides on the batches.
  */
 import type { Engine } from '../../training/engine';
-import { Features, type FrozenLayers } from '../../training/features';
+import { Features } from '../../training/features';
+import type { FrozenLayers } from '../../training/frozen_layers';
 import { sizeOf } from '../../training/manifest';
 import type { EpochResult, Evaluation } from '../api';
 import { type FitPlan, type FitRequest, isLabelled, planFit } from './fit_plan';

@@ -1,5 +1,5 @@
 /** Turns the options of `Model.fit` into a checked plan, which says which examples train in which step. */
-import { mix } from '../../training/augment';
+import { mix } from '../../training/random';
 import { inParts, shuffledBatches } from '../../training/selection';
 import type { Labelled } from './messages';
 import { integerOption } from './options';
@@ -44,10 +44,10 @@ export function planFit(request: FitRequest, modelRate: number, earlierEpochs: n
   const seed = integerOption('seed', request.seed ?? 0, 0, 2 ** 32 - 1);
   if (!isPositiveFloat32(learningRate)) throw new InputError('options', '`learningRate` must be a positive number');
 
-  const all = request.training.examples.map((_, at) => at);
+  const all = request.training.examples.map((_, index) => index);
   const heldOut = holdOut(all, request.validation, seed);
   const isHeldOut = new Set(heldOut);
-  const trained = all.filter((at) => !isHeldOut.has(at));
+  const trained = all.filter((index) => !isHeldOut.has(index));
   const wantedBatchSize = integerOption('batchSize', request.batchSize ?? DEFAULT_BATCH, 1, MAX_BATCH);
   const batchSize = Math.min(wantedBatchSize, trained.length);
 

@@ -4,8 +4,8 @@
  */
 import type { Engine } from '../../training/engine';
 import type { Shard } from '../../training/kind';
-import { forwardBatch } from '../../training/manifest';
-import { logitsOf } from '../../training/selection';
+import { logitsOf } from '../../training/logits';
+import { forwardBatch } from '../../training/memory';
 import type { Loaded } from './load';
 import type { Call, Labelled, SentExample } from './messages';
 import { InputError } from './problems';

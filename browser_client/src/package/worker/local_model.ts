@@ -5,8 +5,9 @@
 import { sha256Hex } from '../../objects/store';
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { Engines } from '../../training/choice';
-import { splitShard } from '../../training/safetensors';
+import { splitShard } from '../../training/shards';
 import type { About, EpochResult, Evaluation, Prediction } from '../api';
+import { download } from './downloads';
 import { Converter } from './examples';
 import { exportModel } from './export';
 import { fit } from './fit';
@@ -20,7 +21,6 @@ import { integerOption } from './options';
 import { hinting, InputError, WEIGHTS_HINT } from './problems';
 import { Table } from './rows';
 import { smallCopy } from './small_copy';
-import { download } from './downloads';
 
 const DEFAULT_TOP = 10;
 
@@ -87,7 +87,7 @@ export class LocalModel {
   async evaluate(request: Labelled, call: Call): Promise<Evaluation> {
     const model = this.#model;
     const { shard, truths } = await dataOf(model, request, call);
-    const results = await forward(model, shard, call, (logits, at) => model.scores.compare(logits, truths[at]!));
+    const results = await forward(model, shard, call, (logits, index) => model.scores.compare(logits, truths[index]!));
     return model.scores.combine(results, truths);
   }
 
@@ -133,16 +133,16 @@ export class LocalModel {
   }
 
   /** Convert examples so that the browser can keep and delete each one. */
-  async convertEach(request: ConvertRequest, call: Call): Promise<{ noun: string; each: Keepable[] }> {
+  async convertEach(request: ConvertRequest, call: Call): Promise<{ noun: string; keepables: Keepable[] }> {
     if (request.examples.some((example) => typeof example === 'string' && example.trim() === '')) {
       throw new InputError('examples', 'a text is empty', 'Type some words first.');
     }
     const { noun, labels, names, shard: all } = await this.convert(request, call);
-    const each: Keepable[] = [];
-    for (const [at, shard] of splitShard(all).entries()) {
-      const content = { shard, example: await smallCopy(request.examples[at]!) };
-      each.push({ id: await sha256Hex(shard), label: names[at]!, index: labels[at]!, content });
+    const keepables: Keepable[] = [];
+    for (const [index, shard] of splitShard(all).entries()) {
+      const content = { shard, example: await smallCopy(request.examples[index]!) };
+      keepables.push({ id: await sha256Hex(shard), label: names[index]!, index: labels[index]!, content });
     }
-    return { noun, each };
+    return { noun, keepables };
   }
 }

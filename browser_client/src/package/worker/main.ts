@@ -1,7 +1,7 @@
 /** The worker of fedbus-client. Its name selects its job: a `Model`, or a client's trainer or timer. */
 import { byPreference } from '../../training/choice';
 import type { EngineMaker } from '../../training/engine';
-import { Interrupted, yieldToEvents } from '../../training/engine_pool';
+import { Interrupted, yieldToEvents } from '../../training/interruption';
 import { serve } from '../../training/serve';
 import type { TrainerCommand } from '../../training/trainer';
 import { watchPolicy } from '../content_policy';
@@ -44,8 +44,9 @@ function serveModel(): void {
   };
 }
 
-if (self.name === 'model') serveModel();
-else {
+if (self.name === 'model') {
+  serveModel();
+} else {
   // The page does not see what the policy blocks inside a worker.
   self.addEventListener('message', ({ data }: MessageEvent<TrainerCommand>) => {
     if (data.type !== 'settings') return;

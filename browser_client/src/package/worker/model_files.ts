@@ -10,9 +10,9 @@ import type { Manifest } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
 import { parseManifest } from '../../training/manifest';
 import type { Progress } from '../api';
+import { download, fetchWhole, MAX_FILE_BYTES } from './downloads';
 import type { RunSource, Source } from './messages';
 import { InputError } from './problems';
-import { download, fetchWhole, MAX_FILE_BYTES } from './downloads';
 import { type Entries, unzip } from './unzip';
 
 export const MANIFEST = 'manifest.json';

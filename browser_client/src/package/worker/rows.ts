@@ -1,9 +1,9 @@
 /** Converts the rows that a page gives, as cells by column name, into the vectors of a run that trains on a table. */
+import { RunDataset } from '../../schemas/generated/tables';
 import { encodeCell, encodeRows, isGap, isRequired, widthOf } from '../../tables/encode';
 import type { Field, Row } from '../api';
 import type { RunSource } from './messages';
 import { InputError } from './problems';
-import { RunDataset } from '../../schemas/generated/tables';
 
 export const isRow = (example: unknown): example is Row =>
   typeof example === 'object' && example !== null && Object.getPrototypeOf(example) === Object.prototype;

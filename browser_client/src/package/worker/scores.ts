@@ -5,8 +5,8 @@
  * the quantity, and each output is the negative squared distance of the estimate from one level.
  */
 import type { QuantitySpec } from '../../schemas/generated/manifest';
-import { bestGuesses, logSoftmax } from '../../training/own_examples';
-import { nearest } from '../../training/selection';
+import { nearest } from '../../training/levels';
+import { bestGuesses, logSoftmax } from '../../training/logits';
 import type { Evaluation, Prediction } from '../api';
 
 export class Scores {
@@ -33,7 +33,7 @@ export class Scores {
       return { loss: error ** 2, accuracy: 0 };
     }
     const logarithms = logSoftmax(this.#ofClasses(logits));
-    const best = logarithms.reduce((first, value, at) => (value > logarithms[first]! ? at : first), 0);
+    const best = logarithms.reduce((first, value, index) => (value > logarithms[first]! ? index : first), 0);
     return { loss: -logarithms[label]!, accuracy: best === label ? 1 : 0 };
   }
 
@@ -53,7 +53,7 @@ export class Scores {
    */
   targetsOf(quantities: readonly number[]): Float32Array {
     const count = this.classes.length;
-    const level = (at: number): number => Number(this.classes[at]);
+    const level = (index: number): number => Number(this.classes[index]);
     const centre = (level(0) + level(count - 1)) / 2;
     // The nodes of the interpolation are the outermost levels, and the one that is nearest to their middle.
     const innerLevels = this.classes.slice(1, -1).map(Number);
@@ -72,7 +72,7 @@ export class Scores {
   }
 
   #ofClasses(logits: Float32Array): Float32Array {
-    return Float32Array.from(this.outputs, (at) => logits[at]!);
+    return Float32Array.from(this.outputs, (index) => logits[index]!);
   }
 
   /** Return the estimate. Each output is its negative squared distance from a level, in standard deviations. */

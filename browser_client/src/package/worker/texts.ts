@@ -2,8 +2,8 @@
 import { BYTES, PADDING, TOKENIZER } from '../../schemas/generated/constants';
 import type { Manifest, TextClassifierSpec, TextSpec } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
-import { type Encoder, encodeBytes, encoderOf } from '../../texts/encode';
-import type { Rows } from '../../training/safetensors';
+import { encodeBytes, type Encoder, encoderOf } from '../../texts/encode';
+import type { Rows } from '../../training/shards';
 import { InputError } from './problems';
 
 /** A text, or its token ids. */
@@ -84,9 +84,9 @@ export class Texts {
 
   #checked(ids: readonly number[], index: number): readonly number[] {
     const count = this.#vocabulary;
-    const at = ids.findIndex((id) => !(Number.isInteger(id) && id >= 0 && id < count));
-    if (at < 0) return ids;
-    const message = `value ${at} of example ${index} is not a token id from 0 to ${count - 1}`;
+    const position = ids.findIndex((id) => !(Number.isInteger(id) && id >= 0 && id < count));
+    if (position < 0) return ids;
+    const message = `value ${position} of example ${index} is not a token id from 0 to ${count - 1}`;
     throw new InputError('examples', message, 'Give a string, or its token ids without padding.');
   }
 }

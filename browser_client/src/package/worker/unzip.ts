@@ -8,8 +8,9 @@ export type Entries = readonly (readonly [path: string, read: () => Blob])[];
 
 /** Return the files in a ZIP file. Throws InputError. */
 export async function unzip(zip: Blob): Promise<Entries> {
-  if (zip.size > MAX_FILE_BYTES)
+  if (zip.size > MAX_FILE_BYTES) {
     throw new InputError('model_too_large', 'the ZIP file is larger than 2 GiB', 'Load its folder.');
+  }
   const bytes = new Uint8Array(await zip.arrayBuffer());
   const unpack = (filter: (file: { name: string; originalSize: number }) => boolean): Record<string, Uint8Array> => {
     try {

@@ -18,7 +18,10 @@ export const ENGINE: EngineMaker = {
     const adapter = await navigator.gpu.requestAdapter();
     return adapter?.info.isFallbackAdapter === true ? 'the GPU is emulated in software' : null;
   },
-  label: async (options) => `onnxruntime-web ${(await runtime(options)).env.versions.web ?? ''} webgpu`,
+  async label(options) {
+    const { env } = await runtime(options);
+    return `onnxruntime-web ${env.versions.web ?? ''} webgpu`;
+  },
   /** Measure GPU and CPU with the same binary, so that the comparison needs no further download. */
   async measure(options) {
     const ort = await loadRuntime(options);
@@ -26,6 +29,7 @@ export const ENGINE: EngineMaker = {
   },
   async open(manifest, files, options) {
     const adapter = await navigator.gpu.requestAdapter();
+    // The largest buffer holds the parameters as float32, or the optimizer's state with several values for each.
     const largest = 4 * manifest.trainable_count * Math.max(1, manifest.step?.state ?? 0);
     const limit = adapter?.limits.maxStorageBufferBindingSize ?? 0;
     if (largest > limit) throw new EngineError(`the GPU allows buffers of ${limit} bytes, the model needs ${largest}`);

@@ -17,6 +17,10 @@ export const ENGINE: EngineMaker = {
       throw error;
     });
   }),
-  whyNot: async () => (await ORT_WASM.whyNot()) ?? (hasRelaxedSimd() ? null : 'this browser has no relaxed SIMD'),
+  async whyNot() {
+    const obstacle = await ORT_WASM.whyNot();
+    if (obstacle !== null) return obstacle;
+    return hasRelaxedSimd() ? null : 'this browser has no relaxed SIMD';
+  },
   label: async (options) => `${await ORT_WASM.label(options)}, ViT kernels`,
 };

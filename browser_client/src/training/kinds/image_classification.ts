@@ -6,9 +6,11 @@ import { CheckError } from '../../schemas/checks';
 import { FROM_IMAGES } from '../../schemas/generated/constants';
 import type { Task, TaskSpec } from '../../schemas/generated/protocol';
 import { augment } from '../augment';
+import { crc32 } from '../crc32';
 import type { Batch, OpenKind } from '../kind';
-import { type Images, readImages, sliceImages } from '../safetensors';
-import { argmax, plainBatches, predictBatchSize } from '../selection';
+import { argmax, predictBatchSize } from '../logits';
+import { plainBatches } from '../selection';
+import { type Images, readImages, sliceImages } from '../shards';
 
 export const openKind: OpenKind = (model) => {
   if (!('mean' in model)) throw new CheckError('manifest.model: not an image model');
@@ -46,7 +48,9 @@ function* augmentedBatches(
   spec: TaskSpec,
 ): Iterable<Batch> {
   const { augmentations, augmentation } = spec;
-  const isThinned = task.seed === FROM_IMAGES && augmentations > 0 && spec.corrections === 'fast';
+  const hasFixedCopies = task.seed === FROM_IMAGES;
+  // For thinned copies, a Vision Transformer skips every second patch.
+  const isThinned = hasFixedCopies && augmentations > 0 && spec.corrections === 'fast';
   const recipe = JSON.stringify([augmentations, augmentation, ...(isThinned ? ['thinned'] : [])]);
   // Thinned copies are less like their image, so the image gets half of the step's weight.
   const times = isThinned ? augmentations : 1;
@@ -59,10 +63,10 @@ function* augmentedBatches(
       },
       generatedCount: augmentations,
       targets: new Array<number>(times + augmentations).fill(task.labels[index]!),
-      ...(task.seed === FROM_IMAGES ? { recipe, isThinned, repeated: times - 1 } : {}),
+      ...(hasFixedCopies && { recipe, isThinned, repeated: times - 1 }),
     };
   }
-  if (task.seed !== FROM_IMAGES || augmentations === 0 || chosen.length === 0) return;
+  if (!hasFixedCopies || augmentations === 0 || chosen.length === 0) return;
   for (const [index, label] of task.labels.entries()) {
     if (label === null || chosen.includes(index)) continue;
     const nothing = { generatedInputs: new Float32Array(), generatedCount: 0 };
@@ -90,7 +94,10 @@ function copiesOf(images: Images, index: number, { seed }: Task, spec: TaskSpec)
  * those of Python (tests/vectors/pixels.json).
  */
 export function pixelTable(mean: readonly number[], std: readonly number[]): Float32Array[] {
-  return mean.map((m, channel) => Float32Array.from({ length: 256 }, (_, u) => (u / 255 - m) / std[channel]!));
+  return mean.map((centre, channel) => {
+    const standardised = (byte: number): number => (byte / 255 - centre) / std[channel]!;
+    return Float32Array.from({ length: 256 }, (_, byte) => standardised(byte));
+  });
 }
 
 /** Convert images [count, height, width, channels] to pixel values [count, channels, height, width]. */
@@ -108,18 +115,4 @@ export function toPixelValues(images: Images, table: readonly Float32Array[]): F
   }
   return out;
 }
-
-/** The reversed polynomial of CRC-32. */
-const POLYNOMIAL = 0xedb88320;
-const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
-  let rest = byte;
-  for (let bit = 0; bit < 8; bit++) rest = (rest & 1) === 0 ? rest >>> 1 : (rest >>> 1) ^ POLYNOMIAL;
-  return rest;
-});
-
-/** Return the checksum CRC-32 of IEEE 802.3 as an unsigned number, as zlib does. */
-export function crc32(bytes: Uint8Array): number {
-  let rest = 0xffffffff;
-  for (let at = 0; at < bytes.length; at++) rest = TABLE[(rest ^ bytes[at]!) & 255]! ^ (rest >>> 8);
-  return (rest ^ 0xffffffff) >>> 0;
-}
+export { crc32 } from '../crc32'; // MOVED

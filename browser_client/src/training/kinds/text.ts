@@ -2,8 +2,9 @@
 import { CheckError } from '../../schemas/checks';
 import { textOf } from '../../schemas/tokens';
 import type { Exhibit, OpenKind } from '../kind';
-import { readTokens } from '../safetensors';
-import { argmax, plainBatches, predictBatchSize } from '../selection';
+import { argmax, predictBatchSize } from '../logits';
+import { plainBatches } from '../selection';
+import { readTokens } from '../shards';
 
 export const openKind: OpenKind = (model) => {
   if (!('tokens' in model) || 'vocabulary' in model) throw new CheckError('manifest.model: not a text model');
@@ -16,13 +17,13 @@ export const openKind: OpenKind = (model) => {
       if (!data.every((id) => id >= 0 && id < classes.length)) {
         throw new CheckError(`shard: a token is a number from 0 to ${classes.length - 1}`);
       }
-      const windowAt = (at: number): number[] => [...data.subarray(at * tokens, (at + 1) * tokens)];
+      const windowAt = (index: number): number[] => [...data.subarray(index * tokens, (index + 1) * tokens)];
       // The model learns to predict the next token at every position.
       const targets = (index: number, label: number): number[] => [...windowAt(index).slice(1), label];
       return {
         count,
         get exhibit(): Exhibit {
-          const texts = Array.from({ length: count }, (_, at) => textOf(windowAt(at).map((id) => classes[id]!)));
+          const texts = Array.from({ length: count }, (_, index) => textOf(windowAt(index).map((id) => classes[id]!)));
           return { type: 'windows', texts };
         },
         inputs: (start = 0, end = count) => Float32Array.from(data.subarray(start * tokens, end * tokens)),

@@ -2,8 +2,9 @@
 import { CheckError } from '../../schemas/checks';
 import { BYTES, PADDING } from '../../schemas/generated/constants';
 import type { Exhibit, OpenKind } from '../kind';
-import { readTokens } from '../safetensors';
-import { argmax, plainBatches, predictBatchSize } from '../selection';
+import { argmax, predictBatchSize } from '../logits';
+import { plainBatches } from '../selection';
+import { readTokens } from '../shards';
 
 export const openKind: OpenKind = (model) => {
   if (!('vocabulary' in model)) throw new CheckError('manifest.model: not a model that classifies texts');
@@ -19,8 +20,8 @@ export const openKind: OpenKind = (model) => {
       return {
         count,
         get exhibit(): Exhibit {
-          const texts = Array.from({ length: count }, (_, at) =>
-            [...data.subarray(at * tokens, (at + 1) * tokens)].filter((id) => id !== PADDING),
+          const texts = Array.from({ length: count }, (_, index) =>
+            [...data.subarray(index * tokens, (index + 1) * tokens)].filter((id) => id !== PADDING),
           );
           if (vocabulary !== BYTES) return { type: 'texts', tokens: texts };
           const decoder = new TextDecoder();

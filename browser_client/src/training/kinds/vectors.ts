@@ -1,8 +1,9 @@
 /** Classification of vectors, such as the rows of a table or small flattened images. */
 import { CheckError } from '../../schemas/checks';
 import type { Exhibit, OpenKind } from '../kind';
-import { type Images, readVectors, type Rows } from '../safetensors';
-import { argmax, plainBatches, predictBatchSize } from '../selection';
+import { argmax, predictBatchSize } from '../logits';
+import { plainBatches } from '../selection';
+import { type Images, readVectors, type Rows } from '../shards';
 
 export const openKind: OpenKind = (model) => {
   if (!('values' in model)) throw new CheckError('manifest.model: not a vector model');
@@ -40,12 +41,12 @@ const isImage = (size: number): boolean => size >= SMALLEST_SIDE ** 2 && Number.
 function toImages({ count, size, data }: Rows<Float32Array>): Images {
   const side = Math.sqrt(size);
   const pixels = new Uint8Array(count * size);
-  for (let at = 0; at < count; at++) {
-    const vector = data.subarray(at * size, (at + 1) * size);
+  for (let position = 0; position < count; position++) {
+    const vector = data.subarray(position * size, (position + 1) * size);
     const lowest = vector.reduce((a, b) => Math.min(a, b), Infinity);
     const range = vector.reduce((a, b) => Math.max(a, b), -Infinity) - lowest;
     vector.forEach((value, index) => {
-      pixels[at * size + index] = range > 0 ? Math.round((255 * (value - lowest)) / range) : 0;
+      pixels[position * size + index] = range > 0 ? Math.round((255 * (value - lowest)) / range) : 0;
     });
   }
   return { count, height: side, width: side, channels: 1, data: pixels };

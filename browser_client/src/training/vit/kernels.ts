@@ -1,11 +1,19 @@
-/** Loads the WebAssembly kernels of the folder `kernels`, and finds the fastest variants of their products. */
+/**
+ * Loads the WebAssembly kernels for Vision Transformers, whose sources are in browser_client/kernels. Their arguments are
+ * counts, and addresses and strides in bytes. The matrix products come in variants that differ only in speed.
+ */
 import dataUrl from '../../../kernels/build/kernels.wasm?url&inline';
 import { fromBase64 } from '../../schemas/bytes';
 
-/** Rows of a tile, columns of a panel, and inputs of a block. `kernels/products.ts` explains these terms. */
-export const [TILE, PANEL, BLOCK] = [4, 16, 128];
-/** Bytes of a block in a quantized row, and in a panel. */
-export const [ROW_BLOCK, PANEL_BLOCK] = [BLOCK + 16, PANEL * (BLOCK + 4)];
+/** A product handles a tile of so many rows, and a panel of so many columns, at a time. */
+export const TILE = 4;
+export const PANEL = 16;
+/** So many quantized values share one scale. */
+export const BLOCK = 128;
+/** Bytes of a block in a quantized row: its values, then its scale and the starts of its sums. */
+export const ROW_BLOCK = BLOCK + 16;
+/** Bytes of a block in a panel: the weights and a float32 scale for each column. */
+export const PANEL_BLOCK = PANEL * (BLOCK + 4);
 
 export const INTEGER_PRODUCTS = ['integers8', 'integers16', 'integers8In32Bits', 'integers16In32Bits'] as const;
 export const FLOAT_PRODUCTS = ['floats8', 'floats16'] as const;
@@ -56,46 +64,6 @@ export function newMemory(bytes: number): WebAssembly.Memory {
 }
 
 export async function loadKernels(memory: WebAssembly.Memory): Promise<Kernels> {
-  return (await WebAssembly.instantiate(binary(), { env: { memory } })).instance.exports as unknown as Kernels;
-}
-
-/** Bytes of zeros that `ProductTimer` needs at the start of the memory. */
-export const TIMER_BYTES = 2 ** 14;
-/** Milliseconds of one measurement. Some browsers round their clock to one. */
-const TRIAL_MS = 2;
-/** Number of measurements of each variant. Browsers optimize a function only after it has run for some time. */
-const TRIALS = 24;
-
-/** Times the variants of the products, because the fastest depends on the processor and on the browser's flags. */
-export class ProductTimer {
-  /** The most calls per millisecond so far. Other programs can only lower this number. */
-  readonly #rates = new Map<string, number>();
-  #trials = 0;
-
-  constructor(
-    private readonly kernels: Kernels,
-    private readonly variants: Variants,
-  ) {}
-
-  /** Return the fastest variants so far. The first calls take 12 milliseconds to measure them again. */
-  fastest(): Products {
-    this.#trials += 1;
-    return {
-      integers: this.#fastestOf(this.variants.integers, (name) => this.kernels[name](0, 8, 2, 0, 12_288, 64)),
-      floats: this.#fastestOf(this.variants.floats, (name) => this.kernels[name](0, 256, 8, 64, 0, 12_288, 64)),
-    };
-  }
-
-  #fastestOf<Name extends string>(names: readonly Name[], call: (name: Name) => void): Name {
-    for (const name of this.#trials <= TRIALS ? names : []) {
-      const started = performance.now();
-      let [calls, elapsed] = [0, 0];
-      while (elapsed < TRIAL_MS) {
-        for (const end = calls + 16; calls < end; calls++) call(name);
-        elapsed = performance.now() - started;
-      }
-      this.#rates.set(name, Math.max(calls / elapsed, this.#rates.get(name) ?? 0));
-    }
-    return names.reduce((best, name) => (this.#rates.get(name)! > this.#rates.get(best)! ? name : best));
-  }
+  const { instance } = await WebAssembly.instantiate(binary(), { env: { memory } });
+  return instance.exports as unknown as Kernels;
 }

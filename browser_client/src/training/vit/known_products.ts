@@ -1,6 +1,9 @@
 /**
- * Finds the variants of the products that this browser computes correctly. The baseline compiler of V8 11.3 to 11.8 gives
- * wrong sums for those that add in 32 bits. A kernel's first call is the one to check, because it is not optimized yet.
+ * Finds the variants of the WebAssembly kernels for matrix products that this browser computes correctly. It compares
+ * the product of one tile of rows and one panel of columns with the same product in JavaScript.
+ *
+ * The baseline compiler of V8 11.3 to 11.8 gives wrong sums for the variants that add in 32 bits.
+ * A kernel's first call is the one to check, because it is not optimized yet.
  */
 import {
   BLOCK,
@@ -29,7 +32,7 @@ const sample = (index: number): number => ((index * index + 3 * index) % 23) - 1
 
 /** Return the variants that give one known product. */
 export function correctVariants(kernels: Kernels, memory: WebAssembly.Memory): Variants {
-  const floats = (at: number, count: number): Float32Array => new Float32Array(memory.buffer, at, count);
+  const floats = (address: number, count: number): Float32Array => new Float32Array(memory.buffer, address, count);
   const rows = floats(AT.rows, TILE * BLOCK);
   rows.set(rows.map((_, index) => sample(index)));
   const out = floats(AT.out, TILE * PANEL);

@@ -1,9 +1,15 @@
-/** Reads the sizes of a Vision Transformer from its manifest, and places its weights and activations in memory. */
+/**
+ * Places the weights and activations of a Vision Transformer in one WebAssembly memory, for encoder.ts. Addresses and
+ * sizes are in bytes, so a factor 4 is the size of a float32. Arrays are padded to the units in which the kernels work:
+ * tiles of 4 rows, panels of 16 columns, and blocks of 128 quantized values.
+ */
 import { CheckError, integer, real, record } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
-import { forwardBatch, inputShape } from '../manifest';
+import { inputShape } from '../manifest';
+import { forwardBatch } from '../memory';
 import { locateTensors } from '../safetensors';
-import { BLOCK, PANEL, PANEL_BLOCK, ROW_BLOCK, TILE, TIMER_BYTES } from './kernels';
+import { BLOCK, PANEL, PANEL_BLOCK, ROW_BLOCK, TILE } from './kernels';
+import { TIMER_BYTES } from './product_timer';
 
 /** Largest number of tokens that a thread passes through a layer at a time. Their activations stay in its cache. */
 export const MAX_ROWS = 64;
@@ -31,7 +37,7 @@ export interface Linear {
 
 /** Rows of float32: the address of the first, and the bytes from one to the next. */
 export interface Rows {
-  readonly at: number;
+  readonly address: number;
   readonly stride: number;
 }
 
@@ -50,14 +56,17 @@ function sizesOf(manifest: Manifest) {
 }
 
 /**
- * Return the sizes and addresses for so many threads, and the `contents` of the file that belong at `weights.at`.
+ * Return the sizes and addresses for so many threads, and the `contents` of the file that belong at `weights.address`.
  * `artifacts/building/step/vit.py` describes the file. Throws CheckError if it does not fit the manifest.
  */
 export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number) {
   const sizes = sizesOf(manifest);
   const { width, heads, hidden, tokens, patch, channels } = sizes;
-  const [images, patchValues, headBytes] = [forwardBatch(manifest), channels * patch ** 2, (4 * width) / heads];
+  const images = forwardBatch(manifest);
+  const patchValues = channels * patch ** 2;
+  const headBytes = (4 * width) / heads;
   let end = TIMER_BYTES;
+  /** Reserve the next bytes, and return their address. */
   const take = (bytes: number): number => {
     const start = end;
     end += roundedUp(bytes, LINE);
@@ -65,15 +74,15 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
   };
 
   const { contents, offsetOf } = locateTensors(file);
-  const at = take(contents.length);
-  const floats = (name: string, ...shape: number[]): number => at + offsetOf(name, 'F32', shape);
+  const address = take(contents.length);
+  const floats = (name: string, ...shape: number[]): number => address + offsetOf(name, 'F32', shape);
   const linear = (name: string, outputs: number, inputs: number): Linear => {
     const blocks = Math.ceil(inputs / BLOCK);
-    const panels = at + offsetOf(name, 'U8', [outputs / PANEL, blocks, PANEL_BLOCK]);
+    const panels = address + offsetOf(name, 'U8', [outputs / PANEL, blocks, PANEL_BLOCK]);
     return { outputs, blocks, panels, bias: floats(`${name}.bias`, outputs) };
   };
   const weights = {
-    at,
+    address,
     patches: floats('patches', width / PANEL, patchValues, PANEL),
     positions: floats('positions', tokens, width),
     layers: Array.from({ length: sizes.layers }, (_, layer) => ({
@@ -90,8 +99,9 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
   // Kernels read whole blocks and write whole tiles. The values after the end of a row stay zero.
   const rows = (values: number): Rows => {
     const stride = 4 * roundedUp(values, BLOCK) + LINE;
-    return { at: take((images * tokens + TILE) * stride), stride };
+    return { address: take((images * tokens + TILE) * stride), stride };
   };
+  // All threads work on these arrays, on different rows.
   const shared = {
     pixels: take(4 * images * channels * sizes.imageHeight * sizes.imageWidth),
     tokens: rows(width),
@@ -99,8 +109,9 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     attended: rows(width),
     features: take(4 * images * width),
   };
+  // Each thread has its own room for intermediate results.
   const scratch = Array.from({ length: threads }, () => ({
-    classToken: { at: take(4 * TILE * width), stride: 4 * width },
+    classToken: { address: take(4 * TILE * width), stride: 4 * width },
     patches: take(4 * MAX_ROWS * patchValues),
     normalized: take(4 * roundedUp(width, BLOCK)),
     quantized: take(MAX_ROWS * Math.ceil(width / BLOCK) * ROW_BLOCK),

@@ -7,9 +7,10 @@ import type { Manifest } from '../../schemas/generated/manifest';
 import { EngineError } from '../engine';
 import type { Prefix } from '../step_engine';
 import { Encoder, type Pass, type Stage } from './encoder';
-import { loadKernels, newMemory, ProductTimer } from './kernels';
+import { loadKernels, newMemory } from './kernels';
 import { correctVariants } from './known_products';
 import { type Layout, planMemory } from './layout';
+import { ProductTimer } from './product_timer';
 
 /** The name of the further threads. They run the script of the worker that opens the model. */
 const NAME = 'vit';
@@ -17,7 +18,8 @@ const NAME = 'vit';
 const STALL_MS = 60_000;
 
 /** Indices of the shared counters: the parts of a pass that threads have taken, and those that are done. */
-const [TAKEN, DONE] = [0, 1];
+const TAKEN = 0;
+const DONE = 1;
 
 interface Setup {
   readonly layout: Layout;
@@ -25,23 +27,34 @@ interface Setup {
   readonly thread: number;
 }
 
-/** Take parts of the stages until none is left. */
+/** Take parts of the stages until none is left. Parts are numbered through all stages. */
 function work(stages: Iterable<Stage>, counters: Int32Array): void {
-  let [first, part] = [0, Atomics.add(counters, TAKEN, 1)];
+  let stageStart = 0;
+  let part = Atomics.add(counters, TAKEN, 1);
   for (const { parts, run } of stages) {
-    for (; part < first + parts; part = Atomics.add(counters, TAKEN, 1)) {
-      for (let done; (done = Atomics.load(counters, DONE)) < first;) {
-        const hasWaited = Atomics.wait(counters, DONE, done, STALL_MS) === 'timed-out';
-        if (hasWaited && Atomics.load(counters, DONE) === done) throw new EngineError('a thread has stopped');
-      }
+    const stageEnd = stageStart + parts;
+    while (part < stageEnd) {
+      waitUntilDone(counters, stageStart);
       try {
-        run(part - first);
+        run(part - stageStart);
       } finally {
         // The other threads must not wait for a part that has failed.
-        if (Atomics.add(counters, DONE, 1) + 1 === first + parts) Atomics.notify(counters, DONE);
+        const done = Atomics.add(counters, DONE, 1) + 1;
+        if (done === stageEnd) Atomics.notify(counters, DONE);
       }
+      part = Atomics.add(counters, TAKEN, 1);
     }
-    first += parts;
+    stageStart = stageEnd;
+  }
+}
+
+/** Block until so many parts are done. Throws EngineError if the other threads make no progress. */
+function waitUntilDone(counters: Int32Array, parts: number): void {
+  for (;;) {
+    const done = Atomics.load(counters, DONE);
+    if (done >= parts) return;
+    const hasTimedOut = Atomics.wait(counters, DONE, done, STALL_MS) === 'timed-out';
+    if (hasTimedOut && Atomics.load(counters, DONE) === done) throw new EngineError('a thread has stopped');
   }
 }
 
@@ -61,7 +74,8 @@ function ask(worker: Worker, message: Setup | Pass): Promise<void> {
 export function servesAsThread(): boolean {
   if (self.name !== NAME) return false;
   self.onmessage = async ({ data: { layout, memory, thread } }: MessageEvent<Setup>) => {
-    const [kernels, counters] = [await loadKernels(memory), new Int32Array(memory.buffer, layout.counters, 2)];
+    const kernels = await loadKernels(memory);
+    const counters = new Int32Array(memory.buffer, layout.counters, 2);
     self.onmessage = ({ data: pass }: MessageEvent<Pass>) => {
       work(new Encoder(layout, memory, kernels, pass, thread).stages(), counters);
       self.postMessage(null);
@@ -75,14 +89,15 @@ export function servesAsThread(): boolean {
 export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number): Promise<Prefix> {
   const { layout, contents } = planMemory(manifest, file, threads);
   const memory = newMemory(layout.bytes);
-  new Uint8Array(memory.buffer).set(contents, layout.weights.at);
-  const [kernels, counters] = [await loadKernels(memory), new Int32Array(memory.buffer, layout.counters, 2)];
+  new Uint8Array(memory.buffer).set(contents, layout.weights.address);
+  const kernels = await loadKernels(memory);
+  const counters = new Int32Array(memory.buffer, layout.counters, 2);
   const timer = new ProductTimer(kernels, correctVariants(kernels, memory));
   // A thread joins when it has loaded. If it never does, the others do its work.
   const ready: Worker[] = [];
-  const workers = Array.from({ length: threads - 1 }, (_, at) => {
+  const workers = Array.from({ length: threads - 1 }, (_, index) => {
     const worker = new Worker(self.location.href, { type: 'module', name: NAME });
-    ask(worker, { layout, memory, thread: 1 + at }).then(() => ready.push(worker), console.warn);
+    ask(worker, { layout, memory, thread: 1 + index }).then(() => ready.push(worker), console.warn);
     return worker;
   });
   return {

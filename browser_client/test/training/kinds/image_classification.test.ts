@@ -3,9 +3,10 @@ import { sha256Hex } from '../../../src/objects/store';
 import { parseJson } from '../../../src/schemas/checks';
 import { type AugmentationSpec, type Task, TaskSpec } from '../../../src/schemas/generated/protocol';
 import { augment } from '../../../src/training/augment';
+import { crc32 } from '../../../src/training/crc32';
 import { taskTypeOf } from '../../../src/training/kind';
-import { crc32, pixelTable, toPixelValues } from '../../../src/training/kinds/image_classification';
-import { imageAt, type Images } from '../../../src/training/safetensors';
+import { pixelTable, toPixelValues } from '../../../src/training/kinds/image_classification';
+import { imageAt, type Images } from '../../../src/training/shards';
 import { pattern, shardOf, vectors } from '../../vectors';
 
 const SPEC = parseJson(JSON.stringify(vectors<{ spec: unknown }>('protocol').spec), TaskSpec, 'spec');

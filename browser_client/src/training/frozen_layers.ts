@@ -1,0 +1,117 @@
+/**
+ * Runs a model's frozen layers only once for each example, across tasks and rounds. Their outputs, the features, are
+ * cached under a name that consists of digests of the layers and of the example. A shard is the examples of one user.
+ */
+import { type FeatureCache, MemoryFeatures } from '../objects/feature_cache';
+import { sha256Hex } from '../objects/store';
+import type { Manifest } from '../schemas/generated/manifest';
+import type { Ref } from '../schemas/generated/protocol';
+import { joined, part } from './batch_values';
+import type { Engine } from './engine';
+import type { Shard } from './kind';
+
+/** Roles of the graph with the frozen layers, and of the file that may have its weights. */
+const GRAPH = /^(half_|vit_)?prefix(_model)?$/;
+const WEIGHTS = /^(half_)?weights$/;
+/** Layers that need less memory for an example compute their result in less time than it takes to find it. */
+const MIN_BYTES = 2 ** 20;
+
+/**
+ * Return a name for the frozen layers in an engine's files, or null if there are none whose results are worth keeping.
+ * Engines round differently, so the name also depends on the engine's label.
+ */
+export async function nameLayers(
+  manifest: Manifest,
+  files: ReadonlyMap<string, Ref>,
+  label: string,
+): Promise<string | null> {
+  const roles = [...files.keys()];
+  const hasFrozenLayers = roles.some((role) => GRAPH.test(role));
+  if (!hasFrozenLayers || manifest.memory.forward_per_image < MIN_BYTES) return null;
+  const frozen = roles.filter((role) => GRAPH.test(role) || WEIGHTS.test(role));
+  const text = [label, ...frozen.map((role) => files.get(role)!.sha256)].join('\n');
+  return digest(text);
+}
+
+function digest(text: string): Promise<string> {
+  return sha256Hex(new TextEncoder().encode(text));
+}
+
+/** The results of `ofShard`. Those of a shard without an id last as long as the shard, others as the device's results. */
+const BY_OWNER = new WeakMap<Shard | FeatureCache, FeatureCache>();
+
+export class FrozenLayers {
+  /** `name` identifies the layers and the engine, as `nameLayers` returns it. */
+  constructor(
+    private readonly engine: Pick<Engine, 'features'>,
+    private readonly name: string,
+    private readonly results: FeatureCache,
+  ) {}
+
+  /** Return the features of `count` examples, as `Engine.features` does. */
+  async features(inputs: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array<ArrayBuffer>> {
+    const examples = Array.from({ length: count }, (_, index) => part(inputs, count, index));
+    const names = await Promise.all(examples.map((example) => this.#nameOf(example)));
+    const found = await this.results.get(names);
+    const missing = [...found.keys()].filter((index) => found[index] === null);
+    if (missing.length > 0) {
+      const missingInputs = joined(missing.map((position) => examples[position]!));
+      const computed = await this.engine.features(missingInputs, missing.length);
+      const added = missing.map((position, index) => ({
+        name: names[position]!,
+        values: part(computed, missing.length, index),
+      }));
+      await this.results.put(added);
+      if (missing.length === count) return computed;
+      for (const [index, position] of missing.entries()) found[position] = added[index]!.values;
+    }
+    return joined(found as Float32Array[]);
+  }
+
+  /**
+   * Return features that belong to a shard, and call `compute` only once for each `key`. Finding them by their examples
+   * means converting and hashing those, which takes longer than training a small head.
+   */
+  async ofShard(
+    shard: Shard,
+    key: string,
+    compute: () => Promise<Float32Array<ArrayBuffer>>,
+  ): Promise<Float32Array<ArrayBuffer>> {
+    const owner = shard.id === undefined ? shard : this.results;
+    if (!BY_OWNER.has(owner)) {
+      const cache = owner === shard ? new MemoryFeatures(Infinity) : new MemoryFeatures();
+      BY_OWNER.set(owner, cache);
+    }
+    return remembered(BY_OWNER.get(owner)!, `${this.name} ${shard.id} ${key}`, compute);
+  }
+
+  /**
+   * Return the features of all examples that were generated from one `original`. `compute` is called if they are not
+   * known. `recipe` describes how the examples were generated.
+   */
+  async ofGenerated(
+    original: Float32Array<ArrayBuffer>,
+    recipe: string,
+    compute: () => Promise<Float32Array<ArrayBuffer>>,
+  ): Promise<Float32Array<ArrayBuffer>> {
+    const name = `${await this.#nameOf(original)} ${await digest(recipe)}`;
+    return remembered(this.results, name, compute);
+  }
+
+  async #nameOf({ buffer, byteOffset, byteLength }: Float32Array<ArrayBuffer>): Promise<string> {
+    return `${this.name} ${await sha256Hex(new Uint8Array(buffer, byteOffset, byteLength))}`;
+  }
+}
+
+/** Return the cached values with this name, or compute and cache them. */
+async function remembered(
+  results: FeatureCache,
+  name: string,
+  compute: () => Promise<Float32Array<ArrayBuffer>>,
+): Promise<Float32Array<ArrayBuffer>> {
+  const [cached] = await results.get([name]);
+  if (cached) return cached;
+  const values = await compute();
+  await results.put([{ name, values }]);
+  return values;
+}

@@ -1,0 +1,7 @@
+/** Turns a quantity into a label. A model that estimates a quantity has some of its values, the levels, as its classes. */
+
+/** Return the index of the level that is nearest to a quantity. */
+export function nearest(levels: readonly number[], quantity: number): number {
+  const distances = levels.map((level) => Math.abs(level - quantity));
+  return distances.indexOf(Math.min(...distances));
+}
