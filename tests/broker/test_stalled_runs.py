@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinished
-from fedbus.agents.tools.cli.stall_diagnosis import report_stalled_runs
+from fedbus.agents.tools.cli.stall_monitor import report_stalled_runs
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus

@@ -4,6 +4,9 @@ The round is selected on one half of the held-out examples, and its score is mea
 examples of the selection, the best score would usually be a little higher than that on new examples, and more so the
 more rounds there were to choose from. This is still the case for runs with few held-out examples, and for those that an
 earlier version of fedbus evaluated.
+
+The *criterion* is the measure that decides (``--best-by``), and a *merit* is its value with the sign that makes more
+better. Sites measure models on their own examples, so only rounds that the same sites have scored can be compared.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ class ScoredRound(NamedTuple):
     Texts for people show ``score``, like for any other round, so that they have one accuracy for each model.
     ``halves`` has the scores on each half of the examples, if they are known. ``criterion`` is that of the run.
     ``users`` are the real users whose examples gave the score, if they are known.
-    ``is_step`` marks a round of a fit, which only leads to the next one, whatever its score is.
+    ``is_step`` marks an iteration of a statistical fit. The latest iteration is the best, whatever its score is.
     """
 
     round: int
@@ -98,12 +101,14 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
 
 def _competes(entry: ScoredRound) -> bool:
+    """Return whether a round can be ranked."""
     # Recordings of earlier versions lack the means over the classes. The loss decides there.
     may_lack_value = not entry.users and not entry.criterion.direction and entry.score.accuracy is not None
     return entry.is_step or may_lack_value or entry.criterion.value(entry.score) is not None
 
 
 def _order(entry: ScoredRound) -> tuple[float, float, int]:
+    """Return the sort key of a round. The best round has the smallest key."""
     if entry.is_step:
         return -math.inf, -entry.round, entry.round
     score = entry.halves.selection if entry.halves else entry.score
@@ -114,14 +119,18 @@ def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
     """Return the base model and the evaluated round. Only the event of round 0 names the base model's users."""
     criterion = Criterion.parse(evaluated.best_by)
     is_step = evaluated.calibration is not None
+    base_users = () if evaluated.round else evaluated.users
     return (
-        ScoredRound(0, evaluated.base, evaluated.base_halves, criterion, () if evaluated.round else evaluated.users),
+        ScoredRound(0, evaluated.base, evaluated.base_halves, criterion, base_users),
         ScoredRound(evaluated.round, evaluated.updated, evaluated.updated_halves, criterion, evaluated.users, is_step),
     )
 
 
 Contenders = tuple[ScoredRound, ...]
-"""The rounds that can still be a run's best one: at most two. Each set of real users has two, and its newest round."""
+"""The rounds that can still turn out to be a run's best one. A list of runs keeps only these, to save memory.
+
+They are the best round on the selection half, and the best on all examples. In a run at sites, each set of sites that
+has scored a round has these two, and also its newest round."""
 
 
 def contenders_with(evaluated: ModelEvaluated, before: Contenders) -> Contenders:
@@ -138,6 +147,7 @@ def contenders_with(evaluated: ModelEvaluated, before: Contenders) -> Contenders
 
 
 def _leading(rounds: list[ScoredRound]) -> Contenders:
+    """Return the best round on the selection half, if all rounds have halves, and the best on all examples."""
     # If a later evaluation has no halves, the best round on all examples counts.
     on_all = min(rounds, key=lambda entry: _order(entry._replace(halves=None)))
     if not all(entry.halves for entry in rounds):

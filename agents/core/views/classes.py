@@ -1,4 +1,4 @@
-"""A model's precision, recall, F1 and AUC for each class, and which classes are rare."""
+"""The results of a model by class. Summaries single out the rare classes, because the accuracy hardly shows them."""
 
 from __future__ import annotations
 
@@ -39,6 +39,5 @@ def rare_classes(examples: Sequence[int]) -> list[int]:
     """Return the indices of the rare classes, the rarest first. Classes without examples do not count."""
     occurring = [index for index, count in enumerate(examples) if count]
     total = sum(examples)
-    return sorted(
-        (at for at in occurring if examples[at] * len(occurring) <= RARE_SHARE * total), key=examples.__getitem__
-    )
+    rare = [index for index in occurring if examples[index] * len(occurring) <= RARE_SHARE * total]
+    return sorted(rare, key=examples.__getitem__)

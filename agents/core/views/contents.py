@@ -1,4 +1,8 @@
-"""Say what a run has, so that tables, reports and displays need not know the kinds of runs.
+"""Describe what a run has, so that tables, reports and displays need not know the kinds of runs.
+
+Runs differ in who trains: simulated users, sites (institutions with their own data) or the visitors of a website. They
+also differ in what an update is: trained weights, sums for a statistical model (a *fit*), or sums for a linear head
+(*class sums*). ``contents_of`` translates these settings into capabilities, and a display asks for the one it needs.
 
 ``browser_client/src/runs/contents.ts`` does the same for the dashboard. ``tests/vectors/run_views.json`` has the
 expected results for both.
@@ -26,9 +30,15 @@ class RunContents(TaskTraits):
         budget: rounds spend a privacy budget, and report noisy means over their users.
         helpers: the names of the helpers that must answer in each round.
         backdoor: evaluations measure the backdoor of an attack.
-        visitors: rounds have places, which wait for visitors as long as it takes.
-        fit: the model comes from sums. The run ends when it has converged, and only its last model counts.
-        sums: the run is a fit or has class sums. It has no training steps and no clipping.
+        places: the tasks of a round are places that any client may take. So the client identifies a participant, and
+            the task's user does not. Free places are normal, and the run can drop a round and go on.
+        pace: rounds take a foreseeable time, so speeds, progress bars and the time left mean something.
+        shared_model: the run gives out one of its models while it goes on. It can hold a new model back, and return to
+            an earlier one.
+        interim_models: the model of each round is a result. Otherwise only the last one is, and the run ends when it
+            has converged.
+        coefficients: the result is a table of statistical estimates, computed from sums over rows.
+        training_steps: clients take gradient steps, so the training settings apply and updates can be clipped.
     """
 
     labels: bool = True
@@ -38,18 +48,41 @@ class RunContents(TaskTraits):
     budget: bool = False
     helpers: tuple[str, ...] = ()
     backdoor: bool = False
-    visitors: bool = False
-    fit: bool = False
-    sums: bool = False
+    places: bool = False
+    pace: bool = True
+    shared_model: bool = False
+    interim_models: bool = True
+    coefficients: bool = False
+    training_steps: bool = True
+
+    @property
+    def visitors(self) -> bool:
+        """The earlier name of ``shared_model``."""
+        return self.shared_model
+
+    @property
+    def fit(self) -> bool:
+        """The earlier name of ``coefficients``."""
+        return self.coefficients
+
+    @property
+    def named_users(self) -> bool:
+        """Whether the run has a fixed list of users who keep their examples, and score each model on them."""
+        return not self.labels and not self.places
 
     @property
     def evaluations(self) -> bool:
         """Whether an evaluation follows each model."""
-        return self.held_out or not self.visitors
+        return self.held_out or not self.places
+
+    @property
+    def reported_accuracy(self) -> bool:
+        """Whether clients report how often the model was right, on their task's examples or on those that they met."""
+        return self.predictions or self.places
 
     def survives(self, code: str | None) -> bool:
         """Return whether the run goes on after a round has failed with this code."""
-        return self.visitors and code in SURVIVED_FAILURES
+        return self.places and code in SURVIVED_FAILURES
 
     @property
     def user_counts(self) -> bool:
@@ -68,17 +101,24 @@ BEFORE_START = RunContents(**vars(traits_of(DEFAULT_TASK_TYPE)))
 
 def contents_of(started: RunStarted) -> RunContents:
     """Return what the run with this start has."""
-    config, protection = started.config, started.config.protection
+    config = started.config
+    protection = config.protection
+    has_visitors = config.visitors is not None
+    is_fit = config.fit is not None
+    skips_predictions = started.simulated is not None and not started.simulated.has_predictions
     return RunContents(
         **vars(traits_of(config.kind)),
         labels=not config.has_real_users,
         held_out=config.has_held_out,
-        predictions=not config.has_real_users and (started.simulated is None or started.simulated.has_predictions),
+        predictions=not config.has_real_users and not skips_predictions,
         user_figures=protection is None,
         budget=protection is not None,
         helpers=protection.helpers if protection else (),
         backdoor=config.attack is not None and config.attack.kind == "backdoor",
-        visitors=config.visitors is not None,
-        fit=config.fit is not None,
-        sums=config.fit is not None or config.has_class_sums,
+        places=has_visitors,
+        pace=not has_visitors,
+        shared_model=has_visitors,
+        interim_models=not is_fit,
+        coefficients=is_fit,
+        training_steps=not config.sends_sums,
     )

@@ -73,28 +73,45 @@ class RunCost:
         """The cost until the newest model."""
         return self.totals[max(self.totals)]
 
-    def fold(self, data: Payload, at: datetime) -> None:
+    def fold(self, data: Payload, time: datetime) -> None:
         """Apply one event of the run, which was stored at this time. Applying it twice changes nothing."""
         if isinstance(data, RunStarted):
             self._started = data
             self.is_virtual = data.simulated is not None and bool(data.simulated.devices)
         elif isinstance(data, RoundPlanned):
-            self._plans.setdefault(data.round, (data, at))
+            self._plans.setdefault(data.round, (data, time))
         elif isinstance(data, ModelPublished) and data.round in self._plans and data.round not in self.rounds:
-            self._count(data, at)
+            self._count(data, time)
 
-    def _count(self, published: ModelPublished, at: datetime) -> None:
+    def _count(self, published: ModelPublished, published_at: datetime) -> None:
         if (started := self._started) is None:
             return
-        (plan, planned_at), config = self._plans[published.round], started.config
-        # Control variates and states are float32 vectors as long as the model.
-        vector = plan.base_model.size
-        update = encoded_size(config.encoding, plan.values) + vector * config.keeps_user_state
-        has_control = config.strategy == SCAFFOLD and plan.server_state is not None
-        has_state = config.keeps_user_state and (plan.round > 1 or started.forked_from is not None)
-        up, down = published.updates * update, plan.users * vector * (1 + has_control + has_state)
+        plan, planned_at = self._plans[published.round]
+        up = published.updates * _upload_bytes(started, plan)
+        down = plan.users * _download_bytes(started, plan)
         if started.partition == CENTRAL:
             up = down = 0
-        seconds, before = max(0.0, (at - planned_at).total_seconds()), self.total
+        seconds = max(0.0, (published_at - planned_at).total_seconds())
+        before = self.total
         self.rounds[plan.round] = Cost(up, down, seconds)
         self.totals[plan.round] = Cost(before.bytes_up + up, before.bytes_down + down, before.seconds + seconds)
+
+
+def _upload_bytes(started: RunStarted, plan: RoundPlanned) -> int:
+    """Return the bytes that one user sends in a round. Its state is a float32 vector as long as the model."""
+    size = encoded_size(started.config.encoding, plan.values)
+    if started.config.keeps_user_state:
+        size += plan.base_model.size
+    return size
+
+
+def _download_bytes(started: RunStarted, plan: RoundPlanned) -> int:
+    """Return the bytes that one user receives in a round. A control variate or a state is as large as the model."""
+    has_control_variate = started.config.strategy == SCAFFOLD and plan.server_state is not None
+    has_earlier_round = plan.round > 1 or started.forked_from is not None
+    vectors = 1
+    if has_control_variate:
+        vectors += 1
+    if started.config.keeps_user_state and has_earlier_round:
+        vectors += 1
+    return vectors * plan.base_model.size

@@ -1,10 +1,15 @@
-"""Say why a run's figures may mean little: its model is no better than a guess, or its data have findings."""
+"""Explain why a run's figures may mean little, and what to try next.
+
+A *doubt* is a sentence that reports, ``fedbus watch`` and exported models show as a warning. Either the model is no
+better than a constant guess, or the checks of the data had *findings*, such as an input that gives the label away.
+"""
 
 from __future__ import annotations
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.real_user import doubts_of_users
 from fedbus.agents.core.views.run import RunView
 
@@ -12,14 +17,15 @@ BETTER_RECALL = 1.1
 """A model with more than this multiple of a guess's mean recall finds smaller classes, whatever its accuracy is."""
 USEFUL_AUC = 0.7
 """From this mean AUC on, probabilities tell classes apart, even if the largest class always wins."""
-
-
 GUESSED_AUC = 0.55
 """Up to this mean AUC, probabilities are hardly better than a guess."""
-FEW_ROUNDS, ENOUGH_ROUNDS = 10, 50
-"""Shorter runs than the first number are trials. Small networks with random weights need about the second."""
+FEW_ROUNDS = 10
+"""A shorter run is only a trial, and gets no advice."""
+ENOUGH_ROUNDS = 50
+"""Small networks that start from random weights need about this many rounds."""
+RECENT_ROUNDS = 3
 FALLING_LOSS = 0.02
-"""A model still learns if its loss falls by this share in three rounds."""
+"""A model still learns if its loss has fallen by more than this share in the last ``RECENT_ROUNDS``."""
 
 
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
@@ -34,27 +40,31 @@ def model_doubts(
     started: RunStarted, evaluation: ModelEvaluated | None, details: EvaluationDetails | None
 ) -> tuple[str, ...]:
     """Return a sentence if a trained model is no better than a guess, and then the findings of its data."""
-    if started.config.fit and evaluation and (evaluation.updated.auc or 0) > GUESSED_AUC:
-        # The result of a fit is a probability. That of a rare outcome is useful although it never exceeds one half.
+    if evaluation is None or evaluation.round == 0:
         return started.findings
-    if evaluation is None or not evaluation.round or not (guess := _unbeaten_guess(evaluation, details)):
+    if contents_of(started).coefficients and (evaluation.updated.auc or 0) > GUESSED_AUC:
+        # Such a model estimates a probability. That of a rare outcome is useful although it never exceeds one half.
+        return started.findings
+    guess = _unbeaten_guess(evaluation, details)
+    if not guess:
         return started.findings
     return f"the model of round {evaluation.round} is no better than always guessing {guess}", *started.findings
 
 
 def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     """Return advice for a short run that only guesses or still learns quickly. Return an empty text for any other."""
-    last = None if view.has.fit else view.newest_evaluation
-    if not (view.started and view.finished and last and FEW_ROUNDS <= last.round < ENOUGH_ROUNDS):
+    if not (view.started and view.finished and view.has.interim_models):
         return ""
-    # With the default decay, the rate is too small to learn anything after about 25 rounds.
-    longer = f"--rounds {ENOUGH_ROUNDS}" + " --learning-rate-decay 1" * (
-        view.started.config.training.learning_rate_decay < 1
-    )
-    losses = [it.updated.loss or 0 for at, it in view.evaluations.items() if last.round - 3 <= at <= last.round]
-    is_falling = last.updated.accuracy != 1 and losses[-1] > 0 and losses == sorted(losses, reverse=True)
-    if is_falling and (fall := 1 - losses[-1] / losses[0]) > FALLING_LOSS:
-        return f"the loss still fell by {fall:.0%} in the last 3 rounds; to learn more, try {longer}"
+    last = view.newest_evaluation
+    if last is None or not FEW_ROUNDS <= last.round < ENOUGH_ROUNDS:
+        return ""
+    longer = f"--rounds {ENOUGH_ROUNDS}"
+    if view.started.config.training.learning_rate_decay < 1:
+        # With the default decay, the rate is too small to learn anything after about 25 rounds.
+        longer += " --learning-rate-decay 1"
+    fall = _recent_fall_of_loss(view, last)
+    if fall > FALLING_LOSS:
+        return f"the loss still fell by {fall:.0%} in the last {RECENT_ROUNDS} rounds; to learn more, try {longer}"
     about_data = {*view.started.findings, *doubts_of_users(view.real_users.values())}
     only_guesses = not about_data.issuperset(doubts)
     if only_guesses:
@@ -67,19 +77,42 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     return ""
 
 
+def _recent_fall_of_loss(view: RunView, last: ModelEvaluated) -> float:
+    """Return the share by which the loss has lately fallen, or 0 if it has also risen or nothing is left to learn."""
+    recent = range(last.round - RECENT_ROUNDS, last.round + 1)
+    scores = [evaluation.updated for number, evaluation in view.evaluations.items() if number in recent]
+    losses = [score.loss or 0 for score in scores]
+    can_improve = last.updated.accuracy != 1 and losses[-1] > 0
+    if can_improve and losses == sorted(losses, reverse=True):
+        return 1 - losses[-1] / losses[0]
+    return 0.0
+
+
 def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | None) -> str:
+    """Describe the constant guess that is as good as the model. Return "" if the model is better, or may be."""
     score = evaluation.updated
     if score.metric is R2:
         return "" if score.accuracy else f"the mean of the held-out examples: {R2.named(score.value or 0)}"
-    if details is None or len(recalls := [each for each in details.updated.per_class if each is not None]) < 2:
+    if details is None:
         return ""
-    correct, examples, _ = details.updated.counts
-    # A lead of less than one standard error is luck. The recalls of a guess add up to 1.
-    luck = (max(examples) * (1 - max(examples) / sum(examples))) ** 0.5
-    finds_small = sum(recalls) > BETTER_RECALL and (score.auc is None or score.auc > 0.5)
-    if sum(correct) > max(examples) + luck or finds_small:
+    recalls = [recall for recall in details.updated.per_class if recall is not None]
+    if len(recalls) < 2:
         return ""
-    own, guessed = (ACCURACY.text(count / sum(examples)) for count in (sum(correct), max(examples)))
-    lead = ", which is within chance" if sum(correct) > max(examples) else ""
-    ranks = f"; only its probabilities are better (AUC {score.auc:.3f})" if (score.auc or 0) >= USEFUL_AUC else ""
-    return f"the most frequent class: accuracy {own} against {guessed}{lead}{ranks}"
+    correct_by_class, examples_by_class, _ = details.updated.counts
+    examples = sum(examples_by_class)
+    model_correct = sum(correct_by_class)
+    guess_correct = max(examples_by_class)
+    # A lead of less than one standard error is luck.
+    standard_error = (guess_correct * (1 - guess_correct / examples)) ** 0.5
+    # The recalls of a guess add up to 1, and its AUC is one half.
+    finds_small_classes = sum(recalls) > BETTER_RECALL and (score.auc is None or score.auc > 0.5)
+    if model_correct > guess_correct + standard_error or finds_small_classes:
+        return ""
+    model_accuracy = ACCURACY.text(model_correct / examples)
+    guess_accuracy = ACCURACY.text(guess_correct / examples)
+    text = f"the most frequent class: accuracy {model_accuracy} against {guess_accuracy}"
+    if model_correct > guess_correct:
+        text += ", which is within chance"
+    if (score.auc or 0) >= USEFUL_AUC:
+        text += f"; only its probabilities are better (AUC {score.auc:.3f})"
+    return text

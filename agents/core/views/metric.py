@@ -1,4 +1,8 @@
-"""Choose the measures that texts and tables show of a model. A run's metric is its main measure: accuracy or R².
+"""Choose the measures that texts and tables show of a model.
+
+A *measure* is any figure of quality, such as the loss or F1. A run's *metric* is its main measure: the accuracy, or R²
+if the model estimates a quantity. Its *criterion* is the measure that selects the best round. ``kind`` is the name of
+the task type.
 
 ``browser_client/src/dashboard/metric.ts`` does the same for the dashboard.
 """
@@ -31,14 +35,18 @@ class MetricColumns(NamedTuple):
         """The heading of each column."""
         if traits_of(self.kind).quantity:
             return R2.name, MEAN_ERROR.name
-        things = noun_for_examples(self.kind)
-        return *[f"own {things}"] * self.has_user_figures, f"held-out {things}"
+        examples = noun_for_examples(self.kind)
+        if self.has_user_figures:
+            return f"own {examples}", f"held-out {examples}"
+        return (f"held-out {examples}",)
 
     def cells(self, own: float | None, held_out: str, mean_absolute_error: float | None) -> tuple[str, ...]:
         """Return the cells of a model. ``held_out`` is the formatted value of the metric. Unknown values are empty."""
         if traits_of(self.kind).quantity:
             return held_out, MEAN_ERROR.text(mean_absolute_error)
-        return *[ACCURACY.text(own)] * self.has_user_figures, held_out
+        if self.has_user_figures:
+            return ACCURACY.text(own), held_out
+        return (held_out,)
 
 
 def metric_of(kind: str) -> Measure:
@@ -59,13 +67,15 @@ def list_heading(kinds: Iterable[str]) -> str:
 
 def criterion_text(criterion: Criterion, score: Score, *, is_named: bool = False) -> str:
     """Return a text such as "recall of fraud 62.0%". Accuracy and R² have their name only if ``is_named``."""
-    metric, value = criterion.metric(score.metric), criterion.value(score)
+    metric = criterion.metric(score.metric)
+    value = criterion.value(score)
     return metric.named(value) if is_named or criterion != Criterion() else metric.text(value)
 
 
 def means_text(model: ModelFigures) -> str:
     """Return a text such as "precision 81.0%, recall 62.5%, F1 68.1%, AUC 0.931" for a score or a model of a report."""
-    return ", ".join(MEASURES[key].named(value) for key in CLASS_MEASURES if (value := getattr(model, key)) is not None)
+    means = {key: getattr(model, key) for key in CLASS_MEASURES}
+    return ", ".join(MEASURES[key].named(mean) for key, mean in means.items() if mean is not None)
 
 
 def measures_text(model: ModelFigures) -> str:

@@ -31,21 +31,25 @@ def time_left(view: RunView, now: datetime) -> TimeLeft:
     """
     # A round can be requested while the one before it is open, so the newest planned one counts.
     newest_first = [round_ for _, round_ in sorted(view.rounds.items(), reverse=True) if round_.planned_at is not None]
-    if view.finished is not None or view.has.visitors or not newest_first:
+    if view.finished is not None or not view.has.pace or not newest_first:
         return TimeLeft(None, None)
     newest = newest_first[0]
-    usual = next((each.seconds - each.paused_s for each in newest_first if each.seconds is not None), None)
-    in_round = _round_left(newest, now, sum(client.progress is not None for client in view.clients.values()))
-    if usual is None or view.has.fit:
+    durations = (round_.seconds - round_.paused_s for round_ in newest_first if round_.seconds is not None)
+    usual_s = next(durations, None)
+    working_clients = sum(client.progress is not None for client in view.clients.values())
+    in_round = _round_left(newest, now, working_clients)
+    # Without interim models, the run ends when it converges, after an unknown number of rounds.
+    if usual_s is None or not view.has.interim_models:
         return TimeLeft(in_round, in_round if newest.number == view.rounds_planned else None)
-    begun = (seconds_between(newest.started_at, now) or 0.0) - newest.paused_s
+    elapsed_s = (seconds_between(newest.started_at, now) or 0.0) - newest.paused_s
     if newest.seconds is not None:
-        rest = 0.0
+        rest_s = 0.0
     elif in_round is not None:
-        rest, usual = in_round, min(usual, begun + in_round)
+        rest_s = in_round
+        usual_s = min(usual_s, elapsed_s + in_round)
     else:
-        rest = max(0.0, usual - begun)
-    return TimeLeft(in_round, rest + usual * (view.rounds_planned - newest.number))
+        rest_s = max(0.0, usual_s - elapsed_s)
+    return TimeLeft(in_round, rest_s + usual_s * (view.rounds_planned - newest.number))
 
 
 def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
@@ -53,8 +57,10 @@ def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
 
     ``clients`` is the number of clients that have worked in the round.
     """
-    done, missing = round_.counted, round_.quorum - round_.counted
-    elapsed, waited = seconds_between(round_.planned_at, now), seconds_between(round_.counted_at, now)
+    done = round_.counted
+    missing = round_.quorum - done
+    elapsed = seconds_between(round_.planned_at, now)
+    waited = seconds_between(round_.counted_at, now)
     if round_.phase != "open" or not done or elapsed is None or waited is None:
         return None
     if missing <= 0:
@@ -62,7 +68,9 @@ def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
     elapsed -= round_.paused_s
     # The clients work at the same time. When the first of them is done, the others usually are almost done.
     between_updates = (elapsed - waited) / max(done, clients)
-    if waited > SHORTEST_PAUSE_S + 2 * between_updates * max(1, clients):
+    task_s = between_updates * max(1, clients)
+    is_paused = waited > SHORTEST_PAUSE_S + 2 * task_s
+    if is_paused:
         return None
     at_this_pace = missing * between_updates - waited
     # If the next update is late, that value falls and this one rises. It assumes that all missing updates come now.
@@ -71,11 +79,16 @@ def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
 
 def about(seconds: float) -> str:
     """Format an expected duration, rounded up: "about 40 s", "about 9 min" or "about 1 h 20 min"."""
-    tens = max(1, -int(-seconds // 10))
-    if tens < 9:
-        return f"about {10 * tens} s"
-    minutes = -int(-seconds // 60)
+    rounded_s = max(10, _round_up(seconds, 10))
+    if rounded_s < 90:
+        return f"about {rounded_s} s"
+    minutes = _round_up(seconds, 60) // 60
     if minutes < 60:
         return f"about {minutes} min"
-    hours, rest = divmod(10 * -int(-minutes // 10), 60)
+    hours, rest = divmod(_round_up(minutes, 10), 60)
     return f"about {hours} h {rest} min" if rest else f"about {hours} h"
+
+
+def _round_up(value: float, step: int) -> int:
+    """Return the smallest multiple of ``step`` that is at least ``value``."""
+    return step * -int(-value // step)

@@ -1,4 +1,4 @@
-"""Compare what two models predict for the users' examples, and choose the examples to show.
+"""Compare what two models predict for the users' examples, for the photos that a report shows before and after.
 
 Clients predict their examples before they train. So the updates of a round have the predictions of the model before it.
 """
@@ -20,7 +20,7 @@ Predictions = Mapping[str, tuple[TaskAssigned, UpdateMetrics]]
 
 
 class Compared(NamedTuple):
-    """The example ``at`` of a task, with its label and the classes that two models predict."""
+    """The example with the index ``at`` in a task, with its label and the classes that two models predict."""
 
     task: TaskAssigned
     at: int
@@ -37,43 +37,55 @@ class Compared(NamedTuple):
 
 
 def predicted_rounds(rounds: Collection[int], scores: Iterable[ScoredRound]) -> list[int]:
-    """Return the rounds whose model a finished round has used, nearest to the best trained model first."""
+    """Return the trained rounds whose models have predictions, nearest to the best trained model first.
+
+    ``rounds`` are the finished rounds. A model has predictions if the round after it is among them.
+    """
     best = best_round(scored for scored in scores if scored.round)
     wanted = best.round if best else max(rounds, default=0)
-    known = (number for number in rounds if number and number + 1 in rounds)
-    return sorted(known, key=lambda number: (abs(number - wanted), -number))
+    predicted = [number for number in rounds if number + 1 in rounds]
+    trained = [number for number in predicted if number > 0]
+    return sorted(trained, key=lambda number: (abs(number - wanted), -number))
 
 
 def predictions_of(events: Sequence[Payload], model: str, hostile: Collection[str]) -> Predictions:
     """Return the predictions of the model with this digest in a round, for honest users with examples on the server."""
-    tasks = {
-        data.user: data
-        for data in events
-        if isinstance(data, TaskAssigned)
-        and data.shard
-        and not (data.holder or data.shard.edge or data.user in hostile)
-    }
-    updates = (data for data in reversed(events) if isinstance(data, UpdateSubmitted) and data.base_model == model)
-    return {
-        data.user: (task, data.metrics)
-        for data in updates
-        if (task := tasks.get(data.user))
-        and not data.metrics.own_examples
-        and len(data.metrics.predictions) == len(task.labels)
-    }
+    tasks = {}
+    for data in events:
+        if isinstance(data, TaskAssigned) and _has_examples_on_server(data) and data.user not in hostile:
+            tasks[data.user] = data
+    predictions = {}
+    # Go backwards, so that a user's first update replaces its later ones.
+    for data in reversed(events):
+        if not isinstance(data, UpdateSubmitted) or data.base_model != model:
+            continue
+        task = tasks.get(data.user)
+        if task is None or data.metrics.own_examples:
+            continue
+        if len(data.metrics.predictions) == len(task.labels):
+            predictions[data.user] = task, data.metrics
+    return predictions
+
+
+def _has_examples_on_server(task: TaskAssigned) -> bool:
+    """Return whether the task's examples (its shard) are stored here, and not on a client or at an edge site."""
+    return task.shard is not None and not task.holder and not task.shard.edge
 
 
 def compared(before: Predictions, after: Predictions) -> list[Compared]:
     """Return the labelled examples that both models predicted, sorted by user. Their tasks are those of ``before``."""
-    return [
-        Compared(task, at, label, first, last)
-        for user, (task, metrics) in sorted(before.items())
-        if user in after and after[user][0].shard == task.shard
-        for at, (label, first, last) in enumerate(
-            zip(task.labels, metrics.predictions, after[user][1].predictions, strict=False)
-        )
-        if label is not None
-    ]
+    examples = []
+    for user, (task, metrics) in sorted(before.items()):
+        if user not in after:
+            continue
+        later_task, later_metrics = after[user]
+        if later_task.shard != task.shard:
+            continue
+        rows = zip(task.labels, metrics.predictions, later_metrics.predictions, strict=False)
+        for index, (label, first, last) in enumerate(rows):
+            if label is not None:
+                examples.append(Compared(task, index, label, first, last))
+    return examples
 
 
 def varied(examples: Iterable[Compared]) -> list[Compared]:

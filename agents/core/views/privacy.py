@@ -1,5 +1,9 @@
 """Summarise the privacy of a protected run: its figures, and sentences on what they do and do not promise.
 
+In a *protected* run, clients mask their updates, and *helpers* remove the masks only from a sum, to which they add
+noise. The *operator* runs the server, and an *outside* helper is one that somebody else runs. The *terms* are the
+limits that the helpers enforce.
+
 ``browser_client/src/runs/privacy.ts`` selects the same sentences for the dashboard. ``tests/vectors/run_views.json``
 has the expected results for both.
 """
@@ -15,6 +19,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.schemas.values import Frozen
 
 NOTES = {
@@ -66,11 +71,14 @@ class Privacy(Frozen):
 
 def privacy_of(view: RunView) -> Privacy | None:
     """Return the privacy of a run so far, or None for a plain run."""
-    if (started := view.started) is None or not view.has.budget:
+    started = view.started
+    if started is None or not view.has.budget:
         return None
-    terms, rounds = terms_of(started.config), [round_ for _, round_ in sorted(view.rounds.items())]
+    terms = terms_of(started.config)
+    rounds = [round_ for _, round_ in sorted(view.rounds.items())]
     spent = [round_.privacy.epsilon for round_ in rounds if round_.privacy]
-    norms = [plan.protection.clip_norm for round_ in rounds if (plan := round_.rules.plan) and plan.protection]
+    plans = [round_.rules.plan for round_ in rounds if round_.rules.plan]
+    norms = [plan.protection.clip_norm for plan in plans if plan.protection]
     assert started.config.clip_norm is not None
     return Privacy(
         epsilon=spent[-1] if spent else terms.epsilon_after(0),
@@ -78,7 +86,7 @@ def privacy_of(view: RunView) -> Privacy | None:
         delta=terms.delta,
         noise=terms.noise,
         clip_norm=norms[-1] if norms else started.config.clip_norm,
-        is_clipped=not view.has.sums,
+        is_clipped=view.has.training_steps,
         min_users=terms.min_users,
         helpers={name: view.helper_keys.get(name) for name in terms.helpers},
         is_simulated=started.simulated is not None,
@@ -92,19 +100,22 @@ def model_privacy_in_words(started: RunStarted) -> str:
         return ""
     if started.simulated is not None:
         return "The run had simulated noise, which protects nothing."
-    if (terms := terms_of(started.config)).epsilon is None:
+    terms = terms_of(started.config)
+    if terms.epsilon is None:
         return "The run had masked updates, but no noise. The model has no differential privacy."
-    other = "any other examples in its browser" if started.config.visitors else "updates of zeros"
+    baseline = wording_of(started).epsilon_baseline
     return (
         f"The run had masked updates with noise. For each user, its rounds have at most ε = {terms.epsilon:g} at "
-        f"δ = {terms.delta:g}, compared with {other}. That covers neither the model that it started from nor "
+        f"δ = {terms.delta:g}, compared with {baseline}. That covers neither the model that it started from nor "
         "the held-out examples."
     )
 
 
 def _notes(view: RunView, terms: Terms) -> Iterator[str]:
+    """Yield the sentences of ``NOTES`` that apply: first on who can see the updates, and then on what ε means."""
     assert view.started is not None
-    is_live, outside = view.started.simulated is None, terms.outside_helpers
+    is_live = view.started.simulated is None
+    outside = terms.outside_helpers
     if not is_live:
         yield NOTES["simulated"]
     elif not outside:
@@ -122,11 +133,12 @@ def _notes(view: RunView, terms: Terms) -> Iterator[str]:
     if terms.is_weak:
         yield NOTES["weak"]
     elif is_live:
-        yield NOTES["own_epsilon" if not outside else "visitor_epsilon" if view.visitors else "epsilon"]
-    # The ε of a later model includes a dropped round.
-    last = max(view.cost.totals)
-    for round_ in view.rounds.values() if view.finished else ():
-        if round_.summed_at and round_.number > last:
-            yield NOTES["no_model"].format(round=round_.number)
+        yield NOTES[view.wording.epsilon_note if outside else "own_epsilon"]
+    if view.finished:
+        # The ε of a later model includes a dropped round.
+        last_model = max(view.cost.totals)
+        for round_ in view.rounds.values():
+            if round_.summed_at and round_.number > last_model:
+                yield NOTES["no_model"].format(round=round_.number)
     if view.started.forked_from is not None:
         yield NOTES["fork"]

@@ -1,4 +1,9 @@
-"""The view of a real user, such as a site. It keeps its examples, and measures each model on them."""
+"""Follow one site through a run, for the tables and lines that show each site.
+
+A site is an institution that takes part as a *real user*: unlike a simulated one, it keeps its examples. So it scores
+each model itself, and can also train a model *alone*, on its own data, for comparison. Its *doubts* are codes of
+warnings about its data.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +46,8 @@ class RealUserView:
         if isinstance(data, UserEvaluated):
             answer = self.evaluations.setdefault(data.round, data)
             # Code without `evaluate` reports the metrics of its training, with the number of its training examples.
-            if self.evaluations.get(0, answer).problem != "no_evaluate":
+            base_answer = self.evaluations.get(0, answer)
+            if base_answer.problem != "no_evaluate":
                 self.held_out = answer.examples or self.held_out
             return
         self.joined = data
@@ -78,11 +84,15 @@ class RealUserView:
         return {number: data.alone for number, data in sorted(self.evaluations.items()) if data.alone}
 
     def best_alone(self, measure: Measure) -> int | None:
-        """Return the best round of ``alone``. A named mean has no known direction, so its newest round counts."""
-        values = {number: value for number, score in self.alone.items() if (value := measure.of(score)) is not None}
-        if not (values and measure.is_criterion):
-            return max(values, default=None)
-        return (max if measure.is_more_better else min)(values, key=values.__getitem__)
+        """Return the best round of ``alone``, or the newest if it is unknown whether more of the measure is better."""
+        measured = {number: measure.of(score) for number, score in self.alone.items()}
+        values = {number: value for number, value in measured.items() if value is not None}
+        if not values:
+            return None
+        if not measure.is_criterion:
+            return max(values)
+        best_of = max if measure.is_more_better else min
+        return best_of(values, key=values.__getitem__)
 
 
 def doubts_of_users(users: Iterable[RealUserView]) -> tuple[str, ...]:

@@ -1,5 +1,9 @@
 """The view of one round: its times, its users' tasks and its model.
 
+``RunView`` passes the round's events to ``RoundView.fold``. A round is asked for, planned, and open for updates until
+it closes. Then its model is published and evaluated. In a protected run, whose updates are masked, the *helpers* come
+between the close and the model: each checks the seals of the masks, and sends their sum.
+
 In asynchronous runs, the tasks also include those of earlier rounds whose updates are part of this round's model.
 
 ``RoundState`` in ``fedbus.agents.core.rounds.state`` decides which updates count, as it does for the aggregator.
@@ -181,7 +185,7 @@ class RoundView:
         if not self.tasks and self.rules.closed is not None:
             # Simulations with the user's own data have no events about single users.
             return self.rules.closed.accepted
-        if self.has.visitors:
+        if self.has.places:
             # With class sums, a visitor's update replaces its earlier ones.
             return len({task.client for task in self.tasks.values() if task.counts})
         return sum(self.counts[state] for state in _COUNTING_STATES)
@@ -220,39 +224,42 @@ class RoundView:
 
     def fold(self, stored: Stored) -> None:
         """Apply one event that ``RoundRouter`` delivers to this round."""
-        data, at = stored.event.data, stored.time
+        data = stored.event.data
+        time = stored.time
+        # The rules keep the event that counts. Below, ``is data`` tells it from a repeated or contradicting one.
         verdict = self.rules.fold(stored)
         match data:
             case RoundStarted():
-                self.started_at = self.started_at or at
+                self.started_at = self.started_at or time
             case RoundPlanned():
-                self.planned_at = self.planned_at or at
+                self.planned_at = self.planned_at or time
             case TaskAssigned():
                 task = self._task(data.user)
-                task.assigned_at = task.assigned_at or at
+                task.assigned_at = task.assigned_at or time
                 task.assigned_images = len(data.labels)
             case UpdateSubmitted():
                 self._submitted(stored, data, verdict if isinstance(verdict, Rejection) else None)
             case UpdateRejected():
-                self._rejected(data, at)
+                self._rejected(data, time)
             case RoundExtended():
                 if self.rules.extensions > len(self.extended_at):
-                    self.extended_at.append(at)
+                    self.extended_at.append(time)
             case RoundClosed():
                 if self.rules.closed is data:
-                    self.ended_at = at
-                    self._accept(at)
+                    self.ended_at = time
+                    self._accept(time)
             case SealsChecked() | MasksSummed():
-                self._answered(data, at)
+                self._answered(data, time)
             case RoundFailed():
                 if self.rules.failed is data:
-                    self.ended_at = at
+                    self.ended_at = time
             case ModelPublished():
                 if self.rules.published is data:
-                    self.published_at = at
+                    self.published_at = time
             case ModelEvaluated():
                 if self.evaluation is None:
-                    self.evaluation, self.evaluated_at = data, at
+                    self.evaluation = data
+                    self.evaluated_at = time
             case _:
                 pass
 
@@ -273,34 +280,42 @@ class RoundView:
         return self.tasks[user]
 
     def _submitted(self, stored: Stored, data: UpdateSubmitted, rejection: Rejection | None) -> None:
+        """Apply an update. ``rejection`` is why the round's rules do not count it, or None if they do."""
         if rejection is not None and data.round != self.number:
             # The update is too old. Its user can have a newer task in this round.
             return
         self.submitted += 1
-        self.refused += rejection is not None
+        if rejection is not None:
+            self.refused += 1
         task = self._task(data.user)
         if rejection is not None and task.submitted_at is not None:
             # This is a second update of the user. The view keeps the data of the first one.
             return
-        task.client, task.sequence, task.submitted_at = data.client, stored.sequence, stored.time
+        task.client = data.client
+        task.sequence = stored.sequence
+        task.submitted_at = stored.time
+        task.norm = data.norm
+        task.times = data.times
+        task.staleness = self.number - data.round
         _copy_metrics(task, data.metrics)
-        task.norm, task.times, task.staleness = data.norm, data.times, self.number - data.round
-        is_comparable = self.has.user_predictions and not (
-            data.metrics.own_examples or task.staleness or data.user in self.hostile
-        )
+        is_unrepresentative = data.metrics.own_examples or task.staleness or data.user in self.hostile
+        is_comparable = self.has.user_predictions and not is_unrepresentative
         task.compared_images = data.metrics.examples if is_comparable else 0
         if rejection is None:
-            since_last = seconds_between(self.counted_at or self.planned_at, stored.time) or 0.0
+            since_last_s = seconds_between(self.counted_at or self.planned_at, stored.time) or 0.0
+            idle_s = since_last_s - task.predict_s - task.train_s
             # Without the client's times, a long task cannot be told from a pause.
-            if self.has.user_figures and (idle := since_last - task.predict_s - task.train_s) >= SHORTEST_PAUSE_S:
-                self.paused_s += idle
+            if self.has.user_figures and idle_s >= SHORTEST_PAUSE_S:
+                self.paused_s += idle_s
             self.counted_at = stored.time
             self._move(task, "submitted")
         else:
             self._reject(task, rejection.code, rejection.reason, stored.time)
 
-    def _rejected(self, data: UpdateRejected, at: datetime) -> None:
-        self.rejections += data.code not in HARMLESS_REJECTIONS and data.attempt != EXCUSED
+    def _rejected(self, data: UpdateRejected, time: datetime) -> None:
+        """Apply the rejection of an upload, or that of an update which has counted so far."""
+        if data.code not in HARMLESS_REJECTIONS and data.attempt != EXCUSED:
+            self.rejections += 1
         if data.round != self.number and data.user not in self.tasks:
             return
         task = self._task(data.user)
@@ -308,27 +323,28 @@ class RoundView:
             # The gateway rejected an upload, which is not in the stream, or no client can do the task.
             if task.submitted_at is None and data.round == self.number:
                 task.client = data.client
-                self._reject(task, data.code, data.reason, at)
+                self._reject(task, data.code, data.reason, time)
                 if data.attempt == EXCUSED:
                     self._move(task, "excused")
         elif task.counts and task.sequence in self.rules.refused and data.attempt == attempt_of(task.sequence):
             self.refused += 1
-            self._reject(task, data.code, data.reason, at)
+            self._reject(task, data.code, data.reason, time)
 
-    def _answered(self, data: SealsChecked | MasksSummed, at: datetime) -> None:
+    def _answered(self, data: SealsChecked | MasksSummed, time: datetime) -> None:
         """Note the time of a helper's answer if it counts, and reject the updates that the helper leaves out."""
         if (answers := self.rules.answers) is None:
             return
         if answers.sums.get(data.helper) is data:
-            self.summed_at[data.helper] = at
+            self.summed_at[data.helper] = time
         elif isinstance(data, SealsChecked) and answers.checks.get(data.helper) is data:
-            self.checked_at[data.helper] = at
+            self.checked_at[data.helper] = time
             for task in filter(None, map(self.tasks.get, data.bad)):
-                if task.counts and (bad := self.rules.refused.get(task.sequence or 0)) is not None:
+                rejection = self.rules.refused.get(task.sequence or 0)
+                if task.counts and rejection is not None:
                     self.refused += 1
-                    self._reject(task, bad.code, bad.reason, at)
+                    self._reject(task, rejection.code, rejection.reason, time)
 
-    def _accept(self, at: datetime) -> None:
+    def _accept(self, time: datetime) -> None:
         """Mark the counting updates as accepted when the round closes, and those that came too late as stale.
 
         In asynchronous runs, late updates are removed instead, because the next round receives them.
@@ -338,13 +354,14 @@ class RoundView:
                 continue
             if (late := self.rules.refused.get(task.sequence)) is not None:
                 self.refused += 1
-                self._reject(task, late.code, late.reason, at)
-            elif task.user in self.rules.counted or self.has.visitors:
+                self._reject(task, late.code, late.reason, time)
+            elif task.user in self.rules.counted or self.has.places:
                 self._move(task, "accepted")
             else:
                 self._postpone(task)
 
     def _postpone(self, task: TaskView) -> None:
+        """Forget a late update, which the next round receives. A task of an earlier round leaves with its update."""
         self.submitted -= 1
         self._move(task, "assigned")
         if task.staleness:
@@ -355,13 +372,17 @@ class RoundView:
                 task.user, client=task.client, assigned_at=task.assigned_at, assigned_images=task.assigned_images
             )
 
-    def _reject(self, task: TaskView, code: RejectionCode, reason: str, at: datetime) -> None:
+    def _reject(self, task: TaskView, code: RejectionCode, reason: str, time: datetime) -> None:
         self._move(task, "stale" if code == "stale" else "rejected")
-        task.code, task.reason, task.refused_at = code, reason, at
+        task.code = code
+        task.reason = reason
+        task.refused_at = time
 
     def _move(self, task: TaskView, state: TaskState) -> None:
         """Change the state of a task, and the sums that depend on it."""
-        change = (state in _COUNTING_STATES) - task.counts
+        old_weight = 1 if task.counts else 0
+        new_weight = 1 if state in _COUNTING_STATES else 0
+        change = new_weight - old_weight
         self.mismatched_images += change * task.mismatched_images
         self.trained_images += change * task.trained_images
         if task.compared_images:
@@ -379,5 +400,8 @@ def seconds_between(start: datetime | None, end: datetime | None) -> float | Non
 
 def _copy_metrics(task: TaskView, metrics: UpdateMetrics) -> None:
     task.images = len(metrics.predictions)
-    task.mismatched_images, task.trained_images = metrics.mismatched_images, metrics.trained_images
-    task.fetch_s, task.predict_s, task.train_s = metrics.fetch_s, metrics.predict_s, metrics.train_s
+    task.mismatched_images = metrics.mismatched_images
+    task.trained_images = metrics.trained_images
+    task.fetch_s = metrics.fetch_s
+    task.predict_s = metrics.predict_s
+    task.train_s = metrics.train_s

@@ -1,5 +1,8 @@
 """The view of one run, built from its events and from live progress messages.
 
+Terminal displays, reports, tables and exports all read a ``RunView``. Use ``RunView.of(events)`` for stored events, or
+pass each new event to ``fold``.
+
 The held-out examples have two *halves*: one selects the best round, and the other reports its score without that bias.
 A *merit* is a score whose sign makes more better. ``RunPhase`` supplies the status, and ``has``: what the run has.
 
@@ -103,6 +106,7 @@ class RunView(RunPhase):
         clients: the clients by name, in the order in which they were first seen.
         latest: round and user of the latest updates, newest first.
         real_users: the users who keep their examples, such as sites, by name.
+        visitors: the figures that a website's visitors report, and the model that they get. None without places.
         helper_keys: the public key of each helper that has joined a protected run.
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
@@ -163,15 +167,27 @@ class RunView(RunPhase):
     @property
     def awaited_users(self) -> dict[str, str]:
         """What each real user owes an open run next, such as "its update of round 2"."""
-        awaited: dict[str, str] = {}
-        for name, user in () if self.finished else self.real_users.items():
-            for number, round_ in ((0, None), *sorted(self.rounds.items())):
-                if round_ and round_.phase == "open":
-                    if (task := round_.tasks.get(name)) and not task.counts and task.state != "excused":
-                        awaited[name] = f"its update of round {number}"
-                elif self._has_model(number) and number not in user.evaluations:
-                    awaited.setdefault(name, f"its scores of {name_of(number)}")
-        return awaited
+        if self.finished:
+            return {}
+        owed = {name: self._owed_by(user) for name, user in self.real_users.items()}
+        return {name: answer for name, answer in owed.items() if answer}
+
+    def _owed_by(self, user: RealUserView) -> str:
+        """Name the user's missing update, or else its oldest missing scores. Return "" if nothing is missing."""
+        owed = "" if 0 in user.evaluations else f"its scores of {name_of(0)}"
+        for number, round_ in sorted(self.rounds.items()):
+            if round_.phase == "open":
+                task = round_.tasks.get(user.user)
+                if task and not task.counts and task.state != "excused":
+                    owed = f"its update of round {number}"
+            elif not owed and self._has_model(number) and number not in user.evaluations:
+                owed = f"its scores of {name_of(number)}"
+        return owed
+
+    @property
+    def newest_round(self) -> RoundView | None:
+        """The round with the highest number, or None before the first."""
+        return self.rounds[max(self.rounds)] if self.rounds else None
 
     @property
     def evaluations(self) -> dict[int, ModelEvaluated]:
@@ -185,14 +201,20 @@ class RunView(RunPhase):
         return next((data for data in reversed(self.evaluations.values()) if self.is_kept(data.round)), None)
 
     def is_kept(self, number: int) -> bool:
-        """Return whether a round is at most the shared round. Without visitors, all rounds are kept."""
+        """Return whether a round's model counts. If the run shares a model, later ones are held back or undone."""
         return self.visitors is None or number <= self.visitors.shared_round
 
     @property
     def scored(self) -> dict[int, ScoredRound]:
         """The scores of each evaluated model by round, in ascending order. The base model counts as round 0."""
-        base = {0: ScoredRound(0, self.base, self.base_halves, self.criterion)} if self.base is not None else {}
-        return base | {number: rounds_in(data)[1] for number, data in self.evaluations.items() if number or data.users}
+        rounds = {}
+        if self.base is not None:
+            rounds[0] = ScoredRound(0, self.base, self.base_halves, self.criterion)
+        for number, evaluation in self.evaluations.items():
+            # The event of round 0 adds something only if it names the users who scored the base model.
+            if number > 0 or evaluation.users:
+                _, rounds[number] = rounds_in(evaluation)
+        return rounds
 
     @property
     def best(self) -> ScoredRound | None:
@@ -202,18 +224,21 @@ class RunView(RunPhase):
     @property
     def held_out_accuracy(self) -> dict[int, float]:
         """The accuracy or R² of each evaluated model on the held-out examples, by round."""
-        return {number: it.score.value for number, it in self.scored.items() if it.score.value is not None}
+        return {number: entry.score.value for number, entry in self.scored.items() if entry.score.value is not None}
 
     @property
     def merits(self) -> dict[int, float]:
         """``Criterion.merit`` of each comparable model on all held-out examples, by round."""
-        return {it.round: it.criterion.merit(it.score) for it in comparable_rounds(self.scored.values())}
+        return {entry.round: entry.criterion.merit(entry.score) for entry in comparable_rounds(self.scored.values())}
 
     @property
     def best_before_newest(self) -> ScoredRound | None:
         """The best round if it is better than the last evaluated one on all held-out examples, else None."""
-        best, merits = self.best, self.merits
-        return best if best is not None and merits[best.round] > merits[max(merits)] else None
+        best = self.best
+        if best is None:
+            return None
+        merits = self.merits
+        return best if merits[best.round] > merits[max(merits)] else None
 
     @property
     def independent_result(self) -> ScoredRound | None:
@@ -249,7 +274,7 @@ class RunView(RunPhase):
             self.visitors.fold(data)
         match data:
             case RunStarted():
-                self.visitors = VisitorsView(data) if self.has.visitors else None
+                self.visitors = VisitorsView(data) if self.has.places else None
                 self.started = data
                 self._router = RoundRouter(data.config)
                 self._hostile = frozenset(data.attackers)
@@ -281,6 +306,7 @@ class RunView(RunPhase):
             self.by_class[number] = ClassResults.of(self.by_class[0].names, details.updated)
 
     def _accepts(self, data: Payload) -> bool:
+        """Return whether an event belongs to the run in its present state. The class docstring has the rules."""
         if data.run != self.run:
             return False
         if isinstance(data, SiteWithdrawn):
@@ -290,7 +316,8 @@ class RunView(RunPhase):
         if self.started is None or isinstance(data, RunStarted):
             return self.started is None and isinstance(data, RunStarted)
         if isinstance(data, RoundPayload):
-            return (0 if isinstance(data, ModelEvaluated | UserEvaluated) else 1) <= data.round <= self.rounds_planned
+            first_round = 0 if isinstance(data, ModelEvaluated | UserEvaluated) else 1
+            return first_round <= data.round <= self.rounds_planned
         return True
 
     def _has_model(self, number: int) -> bool:
@@ -315,6 +342,7 @@ class RunView(RunPhase):
         labels.completion_tokens += data.completion_tokens
 
     def _in_round(self, stored: Stored, data: RoundPayload) -> None:
+        """Pass an event to the rounds that it concerns, and update what the run keeps across rounds."""
         assert self.started is not None
         if isinstance(data, ModelEvaluated):
             if self.base is None:
@@ -334,11 +362,7 @@ class RunView(RunPhase):
                 if data.attempt == EXCUSED and not self.rounds[data.round].tasks[data.user].counts:
                     user.excused[data.round] = data.reason
             case RoundClosed():
-                # In asynchronous runs, late updates move to the next round.
-                shown = [(number, user) for number, user in self.latest if user in self.rounds[number].tasks]
-                self.latest = deque(
-                    (at for at in shown if self.rounds[at[0]].tasks[at[1]].sequence), maxlen=LATEST_UPDATES
-                )
+                self._forget_postponed_updates()
             case ModelPublished() | RoundFailed():
                 after = self.rounds.get(data.round + 1)
                 if after is not None and after.started_at is not None and after.planned_at is None:
@@ -349,16 +373,28 @@ class RunView(RunPhase):
             case _:
                 pass
 
+    def _forget_postponed_updates(self) -> None:
+        """Remove the late updates from ``latest`` that an asynchronous round has passed on to the next one."""
+        kept = []
+        for number, user in self.latest:
+            task = self.rounds[number].tasks.get(user)
+            if task is not None and task.sequence:
+                kept.append((number, user))
+        self.latest = deque(kept, maxlen=LATEST_UPDATES)
+
     def _count_update(self, stored: Stored, data: UpdateSubmitted) -> None:
         client = self._client(data.client)
-        client.engine, client.kind, client.last_at = data.engine, data.client_kind, stored.time
+        client.engine = data.engine
+        client.kind = data.client_kind
+        client.last_at = stored.time
         client.updates += 1
         client.trained_images += data.metrics.trained_images
         client.train_s += data.metrics.train_s
         if user := self.real_users.get(data.user):
-            # In a fit, a site reports its number of rows when it joins, or not at all.
-            has_count = self.has.user_figures and not self.has.fit
-            user.examples = user.examples or (data.metrics.examples if has_count else None)
+            if not user.examples:
+                # For coefficients, a site reports its number of rows when it joins, or not at all.
+                has_count = self.has.user_figures and not self.has.coefficients
+                user.examples = data.metrics.examples if has_count else None
             if self.rounds[data.round].tasks[data.user].counts:
                 user.excused.pop(data.round, None)
 

@@ -1,8 +1,12 @@
-"""Turn a round, its tasks and their steps into the spans of an OpenTelemetry trace."""
+"""Turn a round into the spans of an OpenTelemetry trace, for ``fedbus export --to otel``.
+
+The round is the root span. Its children are its own steps, such as planning, and its tasks, each with steps of its own.
+``steps.py`` computes the times. A span's id is a hash of the *subject* (the address on the bus) of an event.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -16,7 +20,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
-from fedbus.agents.core.views.steps import StepName, round_steps, task_steps
+from fedbus.agents.core.views.steps import StepName, TimedStep, round_steps, task_steps
 from fedbus.bus.schemas.envelope import span_id, trace_id
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
@@ -56,45 +60,68 @@ class Span:
 
 def spans_of(view: RoundView) -> Iterator[Span]:
     """Yield the spans of a round that has ended, its root span first, or none if the round's start is not known."""
-    began, failed = view.started_at, view.rules.failed
-    if began is None:
-        return
-    run, number = view.rules.run, view.number
-    trace = trace_id(RoundStarted(run=run, round=number).trace)
-    common: dict[str, str | float] = {"fedbus.run": run, "fedbus.round": number}
-    if view.privacy is not None and view.privacy.epsilon is not None:
-        common["fedbus.epsilon"] = view.privacy.epsilon
+    if view.started_at is not None:
+        yield from _Trace(view, view.started_at).spans()
 
-    def subject(event: type[Payload], **user: str) -> str:
-        return filter_of(event, run=run, round=str(number), **user)
 
-    def span(
-        name: str, id: str, parent: str | None, began_s: float, ended_s: float, why: str = "", **more: str
-    ) -> Span:
-        first, last = (began + timedelta(seconds=at) for at in (began_s, ended_s))
-        return Span(name, trace, id, parent, first, last, common | {f"fedbus.{key}": more[key] for key in more}, why)
+class _Trace:
+    """Builds the spans of one round. Times that end in ``_s`` are seconds since ``began``, the round's start."""
 
-    own = list(round_steps(view))
-    tasks = [(task, steps) for task in view.tasks.values() if (steps := list(task_steps(view, task)))]
-    round_s = seconds_between(began, view.ended_at) or 0.0
-    root = span_id(subject(RoundStarted))
-    ends = [round_s, *(step.ended_s for step in own), *(steps[-1].ended_s for _, steps in tasks)]
-    yield span("round", root, None, 0.0, max(ends), failed.reason if failed else "")
-    for step in own:
-        ending = EVENTS.get(step.name)
-        name = subject(ending) if ending else f"{subject(RoundClosed)} {step.name}"
-        yield span(step.name, span_id(name), root, step.began_s, step.ended_s)
-    for task, steps in tasks:
-        assigned = subject(TaskAssigned, user=task.user)
-        task_span, more = span_id(f"{assigned} as a whole"), _attributes(task)
+    def __init__(self, view: RoundView, began: datetime) -> None:
+        self._view = view
+        self._began = began
+        self._ended_s = seconds_between(began, view.ended_at) or 0.0
+        self._id = trace_id(RoundStarted(run=view.rules.run, round=view.number).trace)
+        self._root = span_id(self._subject(RoundStarted))
+        self._attributes: dict[str, str | float] = {"fedbus.run": view.rules.run, "fedbus.round": view.number}
+        if view.privacy is not None and view.privacy.epsilon is not None:
+            self._attributes["fedbus.epsilon"] = view.privacy.epsilon
+
+    def spans(self) -> Iterator[Span]:
+        """Yield the root span, the steps of the round, and then each task with its steps."""
+        view = self._view
+        steps_of_round = list(round_steps(view))
+        tasks = [(task, list(task_steps(view, task))) for task in view.tasks.values()]
+        begun_tasks = [(task, steps) for task, steps in tasks if steps]
+        ends = [self._ended_s, *(step.ended_s for step in steps_of_round)]
+        ends += [steps[-1].ended_s for _, steps in begun_tasks]
+        failure = view.rules.failed.reason if view.rules.failed else ""
+        yield self._span("round", self._root, None, 0.0, max(ends), failure)
+        for step in steps_of_round:
+            ending = EVENTS.get(step.name)
+            key = self._subject(ending) if ending else f"{self._subject(RoundClosed)} {step.name}"
+            yield self._span(step.name, span_id(key), self._root, step.began_s, step.ended_s)
+        for task, steps in begun_tasks:
+            yield from self._task_spans(task, steps)
+
+    def _task_spans(self, task: TaskView, steps: Sequence[TimedStep]) -> Iterator[Span]:
+        assigned = self._subject(TaskAssigned, user=task.user)
+        task_id = span_id(f"{assigned} as a whole")
+        attributes = {"fedbus.user": task.user, "fedbus.state": task.state}
+        if task.client:
+            attributes["fedbus.client"] = task.client
         # A task without an update was open until the round ended.
-        ended_s = steps[-1].ended_s if task.submitted_at else max(round_s, steps[-1].ended_s)
-        yield span("task", task_span, root, steps[0].began_s, ended_s, "" if task.counts else task.reason, **more)
+        ended_s = steps[-1].ended_s if task.submitted_at else max(self._ended_s, steps[-1].ended_s)
+        failure = "" if task.counts else task.reason
+        yield self._span("task", task_id, self._root, steps[0].began_s, ended_s, failure, **attributes)
         for step in steps:
             ending = EVENTS.get(step.name)
-            name = subject(ending, user=task.user) if ending else f"{assigned} {step.name}"
-            yield span(step.name, span_id(name), task_span, step.began_s, step.ended_s, **more)
+            key = self._subject(ending, user=task.user) if ending else f"{assigned} {step.name}"
+            yield self._span(step.name, span_id(key), task_id, step.began_s, step.ended_s, **attributes)
 
+    def _subject(self, event: type[Payload], **user: str) -> str:
+        return filter_of(event, run=self._view.rules.run, round=str(self._view.number), **user)
 
-def _attributes(task: TaskView) -> dict[str, str]:
-    return {"user": task.user, "state": task.state} | ({"client": task.client} if task.client else {})
+    def _span(
+        self,
+        name: str,
+        id: str,
+        parent: str | None,
+        began_s: float,
+        ended_s: float,
+        failure: str = "",
+        **attributes: str,
+    ) -> Span:
+        began = self._began + timedelta(seconds=began_s)
+        ended = self._began + timedelta(seconds=ended_s)
+        return Span(name, self._id, id, parent, began, ended, self._attributes | attributes, failure)

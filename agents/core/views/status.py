@@ -1,4 +1,10 @@
-"""The status of a run, and its summary for lists of runs. The run's view, the gateway and the commands share them."""
+"""Follow how far a run has got, with so little state that the gateway and the commands can list thousands of runs.
+
+``RunPhase`` has only the status, and is also the base of the complete ``RunView``. ``RunSummary`` adds the scores.
+
+A *stop rule* ends a run early by its scores on one half of the held-out examples. Such a run shows its scores on the
+other half, the *report half*, which that choice has not biased.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +25,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with, rounds_in
 from fedbus.agents.core.views.contents import BEFORE_START, RunContents, contents_of
+from fedbus.agents.core.views.wording import DEFAULT_WORDING, Wording, wording_of
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -36,11 +43,13 @@ class RunPhase:
         started_at: time of ``run.started``; None before it.
         users: the number of users, or 0 before the run starts.
         has: what the run has, such as classes or a privacy budget.
+        wording: the phrases that depend on who takes part.
     """
 
     started_at: datetime | None = None
     users: int = 0
     has: RunContents = BEFORE_START
+    wording: Wording = field(default=DEFAULT_WORDING, repr=False)
     finished: RunFinished | None = None
     _is_requested: bool = field(default=False, repr=False)
     _labelled: set[str] | None = field(default_factory=set, repr=False)
@@ -50,11 +59,16 @@ class RunPhase:
         """Apply an event of the run. Repeated events have no effect."""
         match data := stored.event.data:
             case RunStarted() if self.started_at is None:
-                self.started_at, self.users, self.has = stored.time, data.users, contents_of(data)
-            case RunFinished():
-                self.finished, self._labelled = self.finished or data, None
+                self.started_at = stored.time
+                self.users = data.users
+                self.has = contents_of(data)
+                self.wording = wording_of(data)
+            case RunFinished() if self.finished is None:
+                self.finished = data
+                self._labelled = None
             case RoundPlanned():
-                self._is_requested, self._labelled = True, None
+                self._is_requested = True
+                self._labelled = None
             case ImagesLabelled() if self._labelled is not None:
                 self._labelled.add(data.user)
             case RoundPayload() if data.round:
@@ -101,30 +115,39 @@ class RunSummary(RunPhase):
 
     def fold(self, stored: Stored) -> None:
         """Apply an event of the run. Repeated events have no effect, and evaluations may come in any order."""
+        is_before_start = self.started_at is None
+        self._follow(stored)
         match data := stored.event.data:
-            case RunStarted() if self.started_at is None:
-                self.sequence, self.rounds, self.kind = stored.sequence, data.config.rounds, data.config.kind
+            case RunStarted() if is_before_start:
+                self.sequence = stored.sequence
+                self.rounds = data.config.rounds
+                self.kind = data.config.kind
                 self.has_stop_rule = data.config.has_stop_rule
-                self._choice = ModelChoice(data) if data.config.visitors else None
+                self._choice = ModelChoice(data) if self.has.shared_model else None
             case ModelPublished() if data.round > self._published:
-                self.models, self._published = self.models + 1, data.round
+                self.models += 1
+                self._published = data.round
             case ModelEvaluated():
                 self._contenders = contenders_with(data, self._contenders)
                 if data.round >= self.evaluated:
                     self.evaluated = data.round
-                    self.base, self.score = (it.reported if self.has_stop_rule else it.score for it in rounds_in(data))
-        self._follow(stored)
+                    self.base, self.score = map(self.shown_score, rounds_in(data))
         if self._choice is not None:
             self._follow_pages(self._choice, data)
+
+    def shown_score(self, scored: ScoredRound) -> Score:
+        """Return the score that lists show: that on the report half if the run has a stop rule, else that on all."""
+        return scored.reported if self.has_stop_rule else scored.score
 
     def _follow_pages(self, choice: ModelChoice, data: Payload) -> None:
         """Show the score of the model that pages get, instead of the newest one."""
         choice.fold(data)
         if isinstance(data, ModelEvaluated):
-            self._scores |= {it.round: it.reported if self.has_stop_rule else it.score for it in rounds_in(data)}
+            self._scores |= {scored.round: self.shown_score(scored) for scored in rounds_in(data)}
         # A reader that skips the events of rounds gets the newest score.
         if self._scores and self.models:
-            self.evaluated, self.score = choice.round, self._scores.get(choice.round)
+            self.evaluated = choice.round
+            self.score = self._scores.get(choice.round)
 
     @property
     def best(self) -> ScoredRound | None:

@@ -1,6 +1,6 @@
 """The accuracy for each user with the base model and with the newest model, computed from the events of a run.
 
-``summary_of`` reduces it to means, spread and distribution. It is measured in one of two ways:
+It is measured in one of two ways:
 
 - ``held-back``: on the examples that the run held back from the user (``RunConfig.held_back``). Clients report the
   predictions for all examples of their tasks, made with the model that the round starts from. So the model of the last
@@ -16,16 +16,14 @@ has the expected results for both. All sums are taken in the same order, so that
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Literal
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
-from pydantic import Field
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.schemas.events import (
@@ -37,17 +35,18 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.user_statistics import BINS as BINS  # MOVED
+from fedbus.agents.core.views.user_statistics import MOST_LISTED_USERS as MOST_LISTED_USERS  # MOVED
+from fedbus.agents.core.views.user_statistics import Floats
+from fedbus.agents.core.views.user_statistics import MeasuredOn as MeasuredOn  # MOVED
+from fedbus.agents.core.views.user_statistics import UserResults as UserResults  # MOVED
+from fedbus.agents.core.views.user_statistics import UserSummary as UserSummary  # MOVED
+from fedbus.agents.core.views.user_statistics import summary_of as summary_of  # MOVED
+from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.values import Frozen, optional
 
-MeasuredOn = Literal["held-back", "classes"]
-Floats = NDArray[np.float64]
 Labels = tuple[int | None, ...]
-BINS = 10
-"""Ranges of accuracy in a distribution. Each covers 10 percentage points."""
-MOST_LISTED_USERS = 20
-"""Users with the lowest accuracy that a summary lists. A run can have 100,000 users."""
 
 
 class NoUserResultsError(FedbusError):
@@ -57,36 +56,6 @@ class NoUserResultsError(FedbusError):
     """
 
     code = "no_user_results"
-
-
-@dataclass(frozen=True)
-class UserResults:
-    """The accuracy for each user, sorted by their names.
-
-    Attributes:
-        measured_on: see the module.
-        round: the round whose model is the newest one that was measured.
-        users: the names of the users.
-        examples: the number of labelled examples of each user, int64 [n]. It is the weight in the weighted mean.
-        before, after: the accuracy with the base model and with the model of ``round``, 0 to 1, [n].
-        hostile: the number of hostile users. They are left out.
-        unmeasured: the number of other users who are left out, because nothing was measured for them.
-        wrong_labels: the share of labels that the run made wrong on purpose, if it is measured on held-back examples.
-        personal: whether ``after`` is the accuracy of each user's personal model.
-        alone: the accuracy of a model that was trained only on the user's own examples, [n], if it was computed.
-    """
-
-    measured_on: MeasuredOn
-    round: int
-    users: tuple[str, ...]
-    examples: NDArray[np.int64]
-    before: Floats
-    after: Floats
-    hostile: int = 0
-    unmeasured: int = 0
-    wrong_labels: float = 0.0
-    personal: bool = False
-    alone: Floats | None = None
 
 
 @dataclass(frozen=True)
@@ -126,7 +95,8 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
     Raises:
         NoUserResultsError: no user counts. The message has the reason.
     """
-    started, labels = None, dict[str, Labels]()
+    started = None
+    labels: dict[str, Labels] = {}
     for stored in events:
         match stored.event.data:
             case RunStarted() as data if started is None:
@@ -137,14 +107,13 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
                 pass
     if started is None:
         raise NoUserResultsError("the events do not include the run's start")
-    if not (has := contents_of(started)).classes:
+    has = contents_of(started)
+    if not has.classes:
         raise NoUserResultsError("the model estimates a quantity, and the accuracy for each user needs classes")
-    if has.visitors:
-        raise NoUserResultsError("visitors keep their examples; fedbus report shows their pooled scores")
     hostile = labels.keys() & set(started.attackers)
     honest = {user: labels[user] for user in sorted(labels) if user not in hostile}
     if not (has.labels and honest):
-        raise NoUserResultsError("the run has no labels of single users")
+        raise NoUserResultsError(wording_of(started).no_user_results)
     return LabelledUsers(started, honest, len(hostile))
 
 
@@ -169,7 +138,8 @@ def user_results(events: Sequence[Stored], details: EvaluationDetails | None) ->
             "the users have personal models",
             hint="fedbus users measures them, for a run on a bus or in a recording with --include all",
         )
-    newest = max((data.round for stored in events if isinstance(data := stored.event.data, ModelEvaluated)), default=0)
+    evaluated = [stored.event.data.round for stored in events if isinstance(stored.event.data, ModelEvaluated)]
+    newest = max(evaluated, default=0)
     if details is None or not newest:
         raise NoUserResultsError("no model of a round was evaluated yet")
     return _by_class(users, details, newest)
@@ -179,9 +149,10 @@ def _by_class(labelled: LabelledUsers, details: EvaluationDetails, newest: int) 
     """Measure on the held-out examples, weighted by the classes of each user's labels."""
     owners, classes = _flat(labelled.labels)
     base, updated = (_accuracies(scores.per_class) for scores in (details.base, details.updated))
-    known = np.isfinite(base) & np.isfinite(updated)
-    counted = classes < len(known)
-    counted[counted] = known[classes[counted]]
+    # An example counts if both models have an accuracy for its class.
+    has_accuracy = np.isfinite(base) & np.isfinite(updated)
+    counted = classes < len(has_accuracy)
+    counted[counted] = has_accuracy[classes[counted]]
     owners_counted, classes_counted = owners[counted], classes[counted]
     measured = np.bincount(owners_counted, minlength=len(labelled.labels))
     before, after = (
@@ -197,31 +168,39 @@ def _on_held_back(events: Sequence[Stored], labelled: LabelledUsers) -> UserResu
     Users count if clients predicted their examples both with the base model and with the newest model for which that
     holds for at least half of the users. Without such a model, return None. Rounds that select few users have none.
     """
-    labels, base = labelled.labels, labelled.started.base_model.sha256
-    rounds = {base: 0}
+    labels = labelled.labels
+    base = labelled.started.base_model.sha256
+    round_of_model = {base: 0}
     updates: list[UpdateSubmitted] = []
     held_back: dict[str, tuple[int, ...]] = {}
     for stored in events:
         match data := stored.event.data:
             case ModelPublished():
-                rounds.setdefault(data.model.sha256, data.round)
+                round_of_model.setdefault(data.model.sha256, data.round)
             case TaskAssigned() if data.user in labels and data.user not in held_back:
                 held_back[data.user] = _left_out(labels[data.user], data.labels)
             case UpdateSubmitted() if data.user in labels and data.metrics.predictions:
                 updates.append(data)
             case _:
                 pass
-    first = {data.user: data for data in updates if data.base_model == base and held_back.get(data.user)}
-    counts = Counter(data.base_model for data in updates if data.user in first and data.base_model != base)
-    newest = max((rounds.get(model, 0) for model, count in counts.items() if 2 * count >= len(labels)), default=0)
+    measurable = [update for update in updates if held_back.get(update.user)]
+    with_base = {update.user: update for update in measurable if update.base_model == base}
+    comparable = [update for update in updates if update.user in with_base]
+    updates_by_model = Counter(update.base_model for update in comparable if update.base_model != base)
+    common_models = [model for model, count in updates_by_model.items() if 2 * count >= len(labels)]
+    newest = max((round_of_model.get(model, 0) for model in common_models), default=0)
     if not newest:
         return None
-    last = {data.user: data for data in updates if rounds.get(data.base_model) == newest and data.user in first}
-    measured = np.array([len(held_back[user]) if user in last else 0 for user in labels], np.int64)
-    before, after = (
-        np.array([_correct(labels[user], held_back[user], of[user]) if user in last else 0 for user in labels], float)
-        for of in (first, last)
-    )
+    with_newest = {update.user: update for update in comparable if round_of_model.get(update.base_model) == newest}
+
+    measured = np.zeros(len(labels), np.int64)
+    before = np.zeros(len(labels))
+    after = np.zeros(len(labels))
+    for index, user in enumerate(labels):
+        if user in with_newest:
+            measured[index] = len(held_back[user])
+            before[index] = _correct(labels[user], held_back[user], with_base[user])
+            after[index] = _correct(labels[user], held_back[user], with_newest[user])
     return results_of("held-back", newest, labelled, measured, before, after)
 
 
@@ -245,17 +224,17 @@ def results_of(
     if not kept.any():
         raise NoUserResultsError("no user has a labelled example on which the accuracy can be measured")
     return UserResults(
-        measured_on,
-        newest,
-        tuple(user for user, is_kept in zip(labelled.labels, kept.tolist(), strict=True) if is_kept),
-        labelled.examples[kept],
-        before[kept] / measured[kept],
-        after[kept] / measured[kept],
-        labelled.hostile,
-        int(np.count_nonzero(~kept)),
-        labelled.wrong_labels if measured_on == "held-back" else 0.0,
-        labelled.have_models,
-        None if alone is None else alone[kept] / measured[kept],
+        measured_on=measured_on,
+        round=newest,
+        users=tuple(user for user, is_kept in zip(labelled.labels, kept.tolist(), strict=True) if is_kept),
+        examples=labelled.examples[kept],
+        before=before[kept] / measured[kept],
+        after=after[kept] / measured[kept],
+        hostile=labelled.hostile,
+        unmeasured=int(np.count_nonzero(~kept)),
+        wrong_labels=labelled.wrong_labels if measured_on == "held-back" else 0.0,
+        personal=labelled.have_models,
+        alone=None if alone is None else alone[kept] / measured[kept],
     )
 
 
@@ -268,7 +247,10 @@ def _flat(labels: Mapping[str, Labels]) -> tuple[NDArray[np.int64], NDArray[np.i
 
 
 def _numbers(labels: Iterable[Labels]) -> Iterable[int]:
-    return (-1 if label is None else label for of_user in labels for label in of_user)
+    """Yield the labels of all users in a row, with -1 for an example without one."""
+    for labels_of_user in labels:
+        for label in labels_of_user:
+            yield -1 if label is None else label
 
 
 def _accuracies(per_class: Sequence[float | None]) -> Floats:
@@ -277,118 +259,14 @@ def _accuracies(per_class: Sequence[float | None]) -> Floats:
 
 def _left_out(labels: Labels, of_task: Labels) -> tuple[int, ...]:
     """Return the indices of the examples that have a label, but not in the user's tasks."""
-    pairs = enumerate(zip(labels, of_task, strict=False))
-    return tuple(index for index, (label, trained) in pairs if label is not None and trained is None)
+    indices = []
+    for index, (label, task_label) in enumerate(zip(labels, of_task, strict=False)):
+        if label is not None and task_label is None:
+            indices.append(index)
+    return tuple(indices)
 
 
 def _correct(labels: Labels, indices: Sequence[int], data: UpdateSubmitted) -> int:
+    """Count the examples with these indices whose label the update's client has predicted."""
     predictions = data.metrics.predictions
     return sum(index < len(predictions) and predictions[index] == labels[index] for index in indices)
-
-
-class Distribution(Frozen):
-    """The distribution of the users' accuracies with one model. Accuracies are fractions of 1."""
-
-    mean: float = Field(description="mean over the users")
-    weighted_mean: float = Field(description="mean over the users, weighted by their numbers of labelled examples")
-    standard_deviation: float = Field(description="spread over the users")
-    worst_tenth: float = Field(description="mean over the tenth of the users with the lowest accuracy, at least one")
-    best_tenth: float = Field(description="mean over the tenth of the users with the highest accuracy, at least one")
-    histogram: tuple[int, ...] = Field(description="number of users with 0 to 10 %, 10 to 20 %, … accuracy")
-
-
-class UserAccuracy(Frozen):
-    """One user: number of labelled examples, and accuracy with each model as a fraction of 1."""
-
-    user: str
-    examples: int
-    before: float
-    after: float
-    alone: float | None = Field(default=None, exclude_if=lambda accuracy: accuracy is None)
-
-
-class UserSummary(Frozen):
-    """The accuracy for each user with the base model (``before``) and with the model of ``round`` (``after``)."""
-
-    measured_on: MeasuredOn = Field(
-        description="held-back: examples that the run held back from each user; classes: held-out examples, weighted "
-        "by the classes of each user's labels"
-    )
-    round: int = Field(description="round of the newest model that was measured")
-    users: int = Field(description="number of users that count")
-    hostile: int = Field(description="number of hostile users, who do not count")
-    unmeasured: int = Field(description="number of other users who do not count, as nothing was measured for them")
-    wrong_labels: float = optional(
-        0.0, "share of the held-back examples with a label made wrong on purpose, to simulate errors"
-    )
-    personal: bool = optional(False, "true: after the run, each user has a personal model")
-    better: int = Field(description="number of users whose accuracy is higher than with the base model")
-    worse: int = Field(description="number of users whose accuracy is lower than with the base model")
-    before: Distribution
-    after: Distribution
-    alone: Distribution | None = optional(
-        None, "models that were trained on the examples of each user alone, if they were computed"
-    )
-    better_than_alone: int | None = optional(None, "number of users for whom the run's model is better than their own")
-    worse_than_alone: int | None = optional(None, "number of users for whom the run's model is worse than their own")
-    lowest: tuple[UserAccuracy, ...] = Field(
-        description=f"the tenth of the users with the lowest accuracy after the run, at most {MOST_LISTED_USERS}"
-    )
-
-
-def summary_of(results: UserResults) -> UserSummary:
-    """Return the summary of the users' results."""
-    lowest = np.argsort(results.after, kind="stable")[: min(_tenth(len(results.users)), MOST_LISTED_USERS)]
-    weights, alone = results.examples.astype(float), results.alone
-    return UserSummary(
-        measured_on=results.measured_on,
-        round=results.round,
-        users=len(results.users),
-        hostile=results.hostile,
-        unmeasured=results.unmeasured,
-        wrong_labels=results.wrong_labels,
-        personal=results.personal,
-        better=int(np.count_nonzero(results.after > results.before)),
-        worse=int(np.count_nonzero(results.after < results.before)),
-        before=distribution(results.before, weights),
-        after=distribution(results.after, weights),
-        alone=None if alone is None else distribution(alone, weights),
-        better_than_alone=None if alone is None else int(np.count_nonzero(results.after > alone)),
-        worse_than_alone=None if alone is None else int(np.count_nonzero(results.after < alone)),
-        lowest=tuple(
-            UserAccuracy(
-                user=results.users[index],
-                examples=int(results.examples[index]),
-                before=float(results.before[index]),
-                after=float(results.after[index]),
-                alone=None if alone is None else float(alone[index]),
-            )
-            for index in lowest.tolist()
-        ),
-    )
-
-
-def distribution(accuracies: Floats, weights: Floats) -> Distribution:
-    """Return the distribution of accuracies [n] of users with these weights [n], n >= 1."""
-    count, tenth, ordered = len(accuracies), _tenth(len(accuracies)), np.sort(accuracies)
-    mean = _sum(accuracies) / count
-    return Distribution(
-        mean=mean,
-        weighted_mean=_sum(accuracies * weights) / _sum(weights),
-        standard_deviation=math.sqrt(_sum((accuracies - mean) ** 2) / count),
-        worst_tenth=_sum(ordered[:tenth]) / tenth,
-        best_tenth=_sum(ordered[-tenth:]) / tenth,
-        histogram=tuple(
-            np.bincount(np.minimum((accuracies * BINS).astype(np.int64), BINS - 1), minlength=BINS).tolist()
-        ),
-    )
-
-
-def _tenth(users: int) -> int:
-    """Return how many users are the worst tenth, at least one."""
-    return -(-users // 10)
-
-
-def _sum(values: Floats) -> float:
-    """Return the sum in the order of the values, as the dashboard computes it. ``values.sum()`` rounds differently."""
-    return float(np.cumsum(values)[-1])

@@ -1,20 +1,28 @@
-"""Count a run's visitors and their corrections, and track the shared model.
+"""Follow what the visitors of a website report about a run's models.
+
+A visitor's browser counts the predictions that the visitor has *judged*, and those that the visitor has *corrected*.
+Each update has both totals, so the increase since the visitor's last update scores the model on examples that it had
+not seen. One round has too few of them for a useful figure, so neighbouring rounds are combined into *pools*.
 
 ``browser_client/src/runs/visitors.ts`` does the same for the dashboard.
 """
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from dataclasses import dataclass
+from itertools import pairwise
 
 from fedbus.agents.core.rounds.model_choice import ModelChoice
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.schemas.payload import Payload
 
-POOLED_EXAMPLES, MOST_POOLS = 50, 40
-"""Examples that fill a pool, and the number of pools from which they grow instead."""
+POOLED_EXAMPLES = 50
+"""Examples that fill a pool."""
+MOST_POOLS = 40
+"""A long run gets larger pools instead of more than about this many."""
 
 
 @dataclass
@@ -41,10 +49,13 @@ class VisitorsView:
 
     def __init__(self, started: RunStarted) -> None:
         self.totals: dict[str, tuple[int, int]] = {}
-        self.examples, self.corrections = Counter[int](), Counter[int]()
+        self.examples = Counter[int]()
+        self.corrections = Counter[int]()
         self.choice = ModelChoice(started)
-        self._has, self._cap = contents_of(started), started.config.images_per_user
-        self._scores: dict[int, tuple[int, float]] = {}
+        self._has = contents_of(started)
+        self._most_examples = started.config.images_per_user
+        self._scores: dict[int, Pool] = {}
+        """The score of each round, as a pool of that round alone."""
 
     @property
     def shared_round(self) -> int:
@@ -60,28 +71,51 @@ class VisitorsView:
         """Apply the run's next event."""
         self.choice.fold(data)
         match data:
-            case UpdateSubmitted(round=number, metrics=metrics):
-                judged, corrected = self.totals.get(data.client, (0, 0))
-                self.totals[data.client] = metrics.judged, metrics.corrected
-                if (new := min(metrics.judged - judged, self._cap)) > 0 and self._has.user_figures:
-                    self.examples[number] += new
-                    self.corrections[number] += max(0, min(metrics.corrected - corrected, new))
-                    self._scores[number] = self.examples[number], self.examples[number] - self.corrections[number]
-            case ModelPublished():
-                if data.privacy and data.privacy.accuracy is not None:
-                    self._scores[data.round] = data.updates, data.updates * data.privacy.accuracy
+            case UpdateSubmitted():
+                self._count_new_examples(data)
+            case ModelPublished() if data.privacy and data.privacy.accuracy is not None:
+                right = data.updates * data.privacy.accuracy
+                self._scores[data.round] = Pool(data.round, data.round, data.updates, right)
+
+    def _count_new_examples(self, update: UpdateSubmitted) -> None:
+        """Add the increase of a visitor's totals to its round, within limits, because a browser can report anything."""
+        metrics = update.metrics
+        judged_before, corrected_before = self.totals.get(update.client, (0, 0))
+        self.totals[update.client] = metrics.judged, metrics.corrected
+        new_examples = min(metrics.judged - judged_before, self._most_examples)
+        if new_examples <= 0 or not self._has.user_figures:
+            return
+        number = update.round
+        self.examples[number] += new_examples
+        self.corrections[number] += max(0, min(metrics.corrected - corrected_before, new_examples))
+        right = self.examples[number] - self.corrections[number]
+        self._scores[number] = Pool(number, number, self.examples[number], right)
 
     @property
     def pools(self) -> list[Pool]:
-        """The scores of neighbouring rounds. A small rest joins the pool before it. Going back begins a new pool."""
-        scores, pools = sorted(self._scores.items()) if self._has.classes else [], list[Pool]()
-        size = max(POOLED_EXAMPLES * self._has.user_figures, sum(count for _, (count, _) in scores) / MOST_POOLS)
-        for start, end in zip((0, *self.went_back), (*self.went_back, float("inf")), strict=True):
-            part = [(number, *score) for number, score in scores if start <= number < end]
-            left = sum(count for _, count, _ in part)
-            for at, (number, count, right) in enumerate(part):
-                if at == 0 or min(pools[-1].count, left) >= size:
-                    pools.append(Pool(number, number))
-                pools[-1] = Pool(pools[-1].first, number, pools[-1].count + count, pools[-1].right + right)
-                left -= count
+        """The scores of neighbouring rounds. Going back to an earlier model begins a new pool."""
+        if not self._has.classes:
+            return []
+        scores = [score for _, score in sorted(self._scores.items())]
+        smallest_size = POOLED_EXAMPLES if self._has.user_figures else 0
+        size = max(smallest_size, sum(score.count for score in scores) / MOST_POOLS)
+        pools = []
+        for start, end in pairwise((0, *self.went_back, math.inf)):
+            stretch = [score for score in scores if start <= score.first < end]
+            pools += _pooled(stretch, size)
         return pools
+
+
+def _pooled(scores: list[Pool], size: float) -> list[Pool]:
+    """Combine the scores of single rounds into pools of at least ``size``. A small rest joins the pool before it."""
+    pools: list[Pool] = []
+    remaining = sum(score.count for score in scores)
+    for score in scores:
+        if not pools or min(pools[-1].count, remaining) >= size:
+            pools.append(Pool(score.first, score.last))
+        pool = pools[-1]
+        pool.last = score.last
+        pool.count += score.count
+        pool.right += score.right
+        remaining -= score.count
+    return pools

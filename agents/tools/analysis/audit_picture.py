@@ -1,4 +1,8 @@
-"""Draw a privacy audit as a PNG: the verdict, four columns of pictures, and the settings beside them."""
+"""Draw the result of ``fedbus audit-privacy`` as a PNG.
+
+The audit tries to rebuild a user's images from what a run reveals. Below the verdict, the first column has the true
+images, and each further one has the pictures that an attack made of them. The settings are beside the columns.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +21,18 @@ from fedbus.data.plots import drawable, without_glyph_warnings
 
 SOFTWARE = "fedbus audit-privacy"
 """Text near the beginning of each file, by which the command recognises its own ones."""
-_INK, _GREY, _RED, _EMPTY_FILL = "#171a26", "#555c72", "#b42318", "#f0f1f7"
+_INK = "#171a26"
+_GREY = "#555c72"
+_RED = "#b42318"
+_EMPTY_FILL = "#f0f1f7"
 _COLOURS = {"rebuilt": _RED, "traces": "#b4490b", "no match": _GREY}
-_MARGIN, _SIDE, _COLUMN, _ROW, _WIDTH = 28, 170, 214, 204, 1240
-"""Pixels: the margin, the side of a picture, the distances of columns and of rows, and the width of the whole."""
+# All lengths are in pixels.
+_WIDTH = 1240
+_MARGIN = 28
+_SIDE = 170
+"""The side of a picture."""
+_COLUMN, _ROW = 214, 204
+"""The distances between two columns, and between two rows."""
 _DPI = 72
 
 
@@ -28,12 +40,19 @@ def audit_picture(audit: Audit) -> bytes:
     """Return the content of the PNG file."""
     sheet = _Sheet(audit)
     title = f"{audit.user} in round {audit.round} of {audit.run}: protection {'on' if audit.is_protected else 'off'}"
-    top = sheet.write(_MARGIN, _MARGIN, title, 110, size=21, weight="bold") + 6
-    top = sheet.write(_MARGIN, top, audit.verdict, 140, size=16, color=_RED if audit.has_leak else _INK) + 22
-    left, bottom = (_MARGIN + 4 * _COLUMN + 8, sheet.columns(top)) if audit.columns else (_MARGIN, top)
-    letters = 46 if audit.columns else 150
+    top = sheet.write(_MARGIN, _MARGIN, title, letters=110, size=21, weight="bold") + 6
+    top = sheet.write(_MARGIN, top, audit.verdict, letters=140, size=16, color=_RED if audit.has_leak else _INK) + 22
+    if audit.columns:
+        bottom = sheet.columns(top)
+        left = _MARGIN + 4 * _COLUMN + 8
+        letters = 46
+    else:
+        bottom = top
+        left = _MARGIN
+        letters = 150
     for name, value in audit.settings:
-        top = sheet.write(left, sheet.write(left, top, name, letters, weight="bold"), value, letters) + 7
+        top = sheet.write(left, top, name, letters, weight="bold")
+        top = sheet.write(left, top, value, letters) + 7
     for note in audit.notes:
         top = sheet.write(left, top + 7, note, letters + 4, size=12, color=_GREY)
     return sheet.png(max(top, bottom) + _MARGIN)
@@ -57,31 +76,26 @@ class _Sheet:
 
     def columns(self, top: float) -> float:
         """Draw the four columns, and return the position below them."""
-        audit, first = self._audit, top + 58
-        below = first + len(audit.images) * _ROW
-        self.write(_MARGIN, top, "True image", 30, weight="bold")
+        audit = self._audit
+        first_row = top + 58
+        below = first_row + len(audit.images) * _ROW
+        self.write(_MARGIN, top, "True image", letters=30, weight="bold")
         for row, image in enumerate(audit.images):
-            self._picture(_MARGIN, first + row * _ROW, image.pixels)
-            self.write(_MARGIN, first + row * _ROW + _SIDE + 4, drawable(image.label, 26), 30)
-        self.write(
-            _MARGIN,
-            below,
-            f"the mean image, which is no secret, reaches {audit.baseline:.2f}",
-            28,
-            size=12,
-            color=_GREY,
-        )
+            self._captioned(_MARGIN, first_row + row * _ROW, image.pixels, drawable(image.label, 26), _INK)
+        baseline = f"the mean image, which is no secret, reaches {audit.baseline:.2f}"
+        self.write(_MARGIN, below, baseline, letters=28, size=12, color=_GREY)
         for index, column in enumerate(audit.columns, 1):
             left = _MARGIN + index * _COLUMN
-            self.write(left, self.write(left, top, column.title, 30, weight="bold"), column.origin, 32, 12, color=_GREY)
+            below_title = self.write(left, top, column.title, letters=30, weight="bold")
+            self.write(left, below_title, column.origin, letters=32, size=12, color=_GREY)
             if not column.pictures:
-                self._blank(left, first, below - first - _ROW + _SIDE, "nothing to attack")
+                self._blank(left, first_row, below - first_row - _ROW + _SIDE, "nothing to attack")
             for row, picture in enumerate(column.pictures):
-                self._picture(left, first + row * _ROW, picture.pixels)
                 score = f"{picture.correlation:.2f}: {picture.finding}"
-                self.write(left, first + row * _ROW + _SIDE + 4, score, 30, color=_COLOURS[picture.finding])
-            after = self.write(left, below, column.result, 26, weight="bold", color=_RED if column.has_leak else _INK)
-            self.write(left, after, column.control, 27, size=12, color=_GREY)
+                self._captioned(left, first_row + row * _ROW, picture.pixels, score, _COLOURS[picture.finding])
+            colour = _RED if column.has_leak else _INK
+            below_result = self.write(left, below, column.result, letters=26, weight="bold", color=colour)
+            self.write(left, below_result, column.control, letters=27, size=12, color=_GREY)
         return below + 60
 
     def png(self, height: float) -> bytes:
@@ -93,7 +107,12 @@ class _Sheet:
             self._figure.savefig(stream, format="png", dpi=_DPI, metadata={"Software": SOFTWARE})
         return stream.getvalue()
 
+    def _captioned(self, left: float, top: float, pixels: str, caption: str, colour: str) -> None:
+        self._picture(left, top, pixels)
+        self.write(left, top + _SIDE + 4, caption, letters=30, color=colour)
+
     def _picture(self, left: float, top: float, pixels: str) -> None:
+        """Draw an image from its bytes [height, width, channels] in base64. Without any, draw a placeholder."""
         if not pixels:
             self._blank(left, top, _SIDE, "withheld")
             return

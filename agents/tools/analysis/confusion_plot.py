@@ -12,11 +12,15 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from numpy.typing import NDArray
 
-from fedbus.agents.tools.analysis.report.build import Confusion
-from fedbus.agents.tools.analysis.report.text import most_frequent, shown_name
+from fedbus.agents.tools.analysis.report.class_text import most_frequent, shown_name
+from fedbus.agents.tools.analysis.report.content import Confusion
 from fedbus.data.plots import drawable, without_glyph_warnings
 
 INK = "#1f2733"
+_SMALLEST_WRITTEN = 0.005
+"""A smaller share would be written as 0 %, so its cell stays empty."""
+_DARK_SHARE = 0.55
+"""Cells with a larger share are so dark that their text is white."""
 _STYLE: dict[Any, Any] = {
     "font.size": 10,
     "font.family": "sans-serif",
@@ -69,8 +73,8 @@ def _shares(counts: NDArray[np.int64], shown: Sequence[int]) -> NDArray[np.float
 
 def _draw_matrix(axes: Axes, shares: NDArray[np.float64], columns: Sequence[str]) -> None:
     axes.imshow(shares, cmap="Blues", vmin=0.0, vmax=1.0)
-    for row, column in np.argwhere(shares > 0.005):
-        color = "white" if shares[row, column] > 0.55 else INK
+    for row, column in np.argwhere(shares > _SMALLEST_WRITTEN):
+        color = "white" if shares[row, column] > _DARK_SHARE else INK
         axes.text(column, row, f"{100 * shares[row, column]:.0f}", ha="center", va="center", color=color, fontsize=8)
     axes.set_xticks(range(len(columns)), columns, rotation=45, ha="right", rotation_mode="anchor", fontsize=9)
     axes.set_yticks(range(len(shares)), columns[: len(shares)], fontsize=9)

@@ -1,4 +1,8 @@
-"""Write the exported files of a fit: its ONNX model, its coefficients, and a README with a program that predicts."""
+"""Produce the files that ``fedbus model export`` writes for a fit: the ONNX model, and a README on how to use it.
+
+A *fit* is a linear or additive model of a table, solved from sums over the sites' rows. Its *family* is what it
+predicts: classes, a quantity, or survival.
+"""
 
 from __future__ import annotations
 
@@ -60,6 +64,7 @@ def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> 
 
 
 def _output_code(family: FamilyName, graph: str) -> str:
+    """Return the end of the README's program. Its beginning, from ``table_usage``, defines the names that it uses."""
     return f"""session = onnxruntime.InferenceSession("{graph}", providers=["CPUExecutionProvider"])
 outputs = session.run(None, {{"{INPUTS}": examples}})[0] if len(examples) else []
 for number, output in zip(row_numbers, outputs):

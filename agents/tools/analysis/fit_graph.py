@@ -1,4 +1,12 @@
-"""Write the model of a fit as an ONNX graph. It takes encoded rows in their own units, with NaN for a gap."""
+"""Convert the model of a fit, which is a linear or additive model of a table, into an ONNX graph.
+
+The graph takes encoded rows, float32 [n, positions]. A number has one *position* and its own unit, and is NaN if it is
+missing (a *gap*). A column of words has a position for each category.
+
+The model has a *term* for each column: a ``Slope``, the effects of its ``Levels`` (categories), or a ``Curve`` that is
+straight between its knots. Each of them is a sum of *pieces* of the form ``slope * clip(value, low, high)``. So the
+whole graph is one gather, one clip and one matrix product, plus a constant and what the gaps add.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +41,7 @@ class _Pieces:
     """A model as a sum of straight pieces.
 
     Attributes:
+        constant: what the model adds to each output, [outputs].
         fillings: the value that replaces a gap at each position.
         of_gaps: what a gap adds, [positions, outputs].
         is_known: 1 at the position of each category that the model has an estimate for.
@@ -43,7 +52,8 @@ class _Pieces:
         positions = [span for _, span in model.study.positions()]
         coefficients = _in_output_units(model)
         self.pieces: list[_Piece] = []
-        self.constant = coefficients[0] * model.basis.has_intercept
+        # Without an intercept, the first coefficients belong to a term.
+        self.constant = coefficients[0] * (1.0 if model.basis.has_intercept else 0.0)
         self.fillings = np.zeros(positions[-1].stop)
         self.of_gaps = np.zeros((len(self.fillings), len(self.constant)))
         self.is_known = np.zeros((len(self.fillings), 1))
@@ -70,8 +80,9 @@ class _Pieces:
             self.is_known[positions.start + level] = level in (term.reference, *term.levels)
 
     def _add_curve(self, term: Curve, heights: Floats, position: int) -> None:
+        """Add a curve from its heights at the knots. If the term has a flag for gaps, the last row is its effect."""
         self.fillings[position] = term.knots[term.median]
-        self.of_gaps[position] = heights[-1] * term.has_flag
+        self.of_gaps[position] = heights[-1] * (1.0 if term.has_flag else 0.0)
         # Limits of 1 make this piece a constant: the height at the first knot.
         self.pieces.append(_Piece(position, heights[0], 1.0, 1.0))
         for index, (low, high) in enumerate(pairwise(term.knots)):
@@ -85,6 +96,7 @@ def _in_output_units(model: TableModel) -> Floats:
     study = model.study
     coefficients = model.vector.reshape(study.outputs, -1).T
     if study.family == "classes":
+        # The first class is the reference, whose logit is 0.
         return np.insert(coefficients, 0, 0.0, axis=1)
     if study.family == "quantity":
         coefficients *= study.label.spread
@@ -101,7 +113,7 @@ class _Nodes:
 
     def add(self, operator: str, *inputs: object, output: str = "", **attributes: Any) -> str:
         """Add a node, and return the name of its output. An input is such a name, or else a constant."""
-        names = [each if isinstance(each, str) else self._constant(each) for each in inputs]
+        names = [operand if isinstance(operand, str) else self._constant(operand) for operand in inputs]
         output = output or f"{operator.lower()}_{len(self.nodes)}"
         self.nodes.append(helper.make_node(operator, names, [output], **attributes))
         return output

@@ -1,4 +1,8 @@
-"""Read the result of a fit, and format its effects for a spreadsheet and for the terminal."""
+"""Present the result of a fit as tables: complete in ``coefficients.csv``, and rounded for the terminal.
+
+A *fit* is a linear, logistic, Cox or additive model, solved from sums over the sites' rows. An *effect* is one of its
+coefficients, with its confidence interval. The event of the fit's last model refers to the result.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,8 @@ _SMALLEST_P = 0.001
 def result_in(events: Iterable[Stored]) -> Ref | None:
     """Return the reference to the result of a fit, or None if the events have none."""
     for stored in events:
-        if isinstance(data := stored.event.data, ModelPublished) and data.fit and data.fit.result:
+        data = stored.event.data
+        if isinstance(data, ModelPublished) and data.fit and data.fit.result:
             return data.fit.result
     return None
 
@@ -50,7 +55,8 @@ def coefficients_table(result: FitResult) -> ResultTable:
     for effect in result.effects:
         names = effect.outcome, effect.column or _INTERCEPT, effect.level, effect.reference, effect.unit
         estimates = effect.estimate, effect.standard_error, effect.low, effect.high, effect.p_value
-        rows.append((*names, *estimates, *(_ratios(effect) if ratio else ())))
+        ratios = _ratios(effect) if ratio else []
+        rows.append((*names, *estimates, *ratios))
     columns: dict[str, type] = {**dict.fromkeys(texts, str), **dict.fromkeys(numbers, float)}
     return ResultTable(columns, rows)
 
@@ -64,6 +70,7 @@ def write_coefficients(result: FitResult, folder: Path) -> Path:
 
 
 def _ratios(effect: Effect, step: float = 1.0) -> list[float]:
+    """Return the odds or hazard ratio for an increase of the column by ``step``, and the ends of its interval."""
     logs = (step * value for value in (effect.estimate, effect.low, effect.high))
     return [math.exp(value) if value < _LARGEST_EXPONENT else math.inf for value in logs]
 

@@ -1,4 +1,8 @@
-"""Compare two models on the same labelled examples, for ``fedbus evaluate``."""
+"""Compare two models on the same labelled examples, for ``fedbus evaluate``.
+
+A model is either an export that runs by itself (an ``InferenceModel``), or it belongs to *artifacts*: a folder with the
+graphs and weights that clients train, which its *manifest* describes.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
-from fedbus.agents.tools.analysis.report.build import Confusion
+from fedbus.agents.tools.analysis.report.content import Confusion
 from fedbus.artifacts.exported.code_model import USAGE
 from fedbus.artifacts.exported.inference import InferenceModel, inference_model
 from fedbus.artifacts.exported.pretrained import CARD, is_pretrained, read_pretrained
@@ -103,7 +107,7 @@ def compare(
 ) -> ModelComparison:
     """Compare two models by their outputs [n, ...] for n >= 1 examples with class indices `labels` [n]."""
     first, second = (task_type.predictions(output) for output in outputs)
-    a, b = first == labels, second == labels
+    right_a, right_b = first == labels, second == labels
     scores = [task_type.scores(output, labels) for output in outputs]
     results = [
         ModelResult(
@@ -119,10 +123,10 @@ def compare(
         images=len(labels),
         a=results[0],
         b=results[1],
-        both_right=int(np.sum(a & b)),
-        only_a_right=int(np.sum(a & ~b)),
-        only_b_right=int(np.sum(~a & b)),
-        both_wrong=int(np.sum(~a & ~b)),
+        both_right=int(np.sum(right_a & right_b)),
+        only_a_right=int(np.sum(right_a & ~right_b)),
+        only_b_right=int(np.sum(~right_a & right_b)),
+        both_wrong=int(np.sum(~right_a & ~right_b)),
         same_prediction=int(np.sum(first == second)),
     )
 
@@ -135,7 +139,9 @@ def _open(path: Path, artifacts: Path) -> InferenceModel | Path:
         )
     if (path / CARD).is_file() and USAGE.encode() in (path / CARD).read_bytes():
         raise ComparisonError(f"only the sites' own code can run {path}", hint="fedbus report RUN shows its scores")
-    return open_exported(path, artifacts) or (path if path.is_dir() else artifacts)
+    if exported := open_exported(path, artifacts):
+        return exported
+    return path if path.is_dir() else artifacts
 
 
 def open_exported(path: Path, artifacts: Path) -> InferenceModel | None:
@@ -180,6 +186,7 @@ def _check_size(model: ModelFacts, examples: Tensor) -> None:
 
 
 def _outputs(path: Path, folder: Path, examples: Tensor, labels: NDArray[np.int64]) -> NDArray[np.float32]:
+    """Run the artifacts in ``folder`` on the examples: with the parameters in ``path``, if that is a file."""
     manifest = load_manifest(folder, verify=False)
     parameters = _read_parameters(folder / manifest.files[TRAINABLE].path if path.is_dir() else path, manifest)
     engine = open_engine(manifest, artifact_paths(manifest, folder))
@@ -220,6 +227,7 @@ def _read_parameters(path: Path, manifest: ArtifactManifest) -> NDArray[np.float
 
 
 def _labelled(data: Path, classes: tuple[str, ...], task_type: TaskType) -> tuple[Tensor, NDArray[np.int64]]:
+    """Return the examples of a dataset folder or a file that have a label, and their class indices."""
     if data.is_dir():
         dataset = load_dataset(data)
         if dataset.classes != classes:
@@ -231,10 +239,10 @@ def _labelled(data: Path, classes: tuple[str, ...], task_type: TaskType) -> tupl
         except OSError as error:
             raise ComparisonError(f"{data} cannot be read: {error.strerror}") from None
         labels = np.full(len(examples), UNLABELLED, np.int64) if stored_labels is None else stored_labels
-    known = labels != UNLABELLED
-    if not known.any() or labels.max() >= len(classes):
+    has_label = labels != UNLABELLED
+    if not has_label.any() or labels.max() >= len(classes):
         raise ComparisonError(f"{data} has no examples labelled with the models' classes")
-    return examples[known], labels[known]
+    return examples[has_label], labels[has_label]
 
 
 def check_comparison_outputs(out: Path) -> None:

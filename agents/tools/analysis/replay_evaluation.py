@@ -15,7 +15,7 @@ from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_engine
 from fedbus.agents.runtime.fit_examples import FitScorer
 from fedbus.agents.tools.analysis.replay import HeldOut, find_object
-from fedbus.agents.tools.analysis.replay.outcome import Objects, first_start
+from fedbus.agents.tools.analysis.replay.recorded import Objects, first_start
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
@@ -28,7 +28,8 @@ from fedbus.bus.schemas.problems import describe_error
 def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
     """Yield a function that evaluates models on the recording's held-out examples.
 
-    Yield ``None`` for a recording without all objects. ``--include all`` records them.
+    Yield ``None`` for a recording without all objects, which ``--include all`` records. Also do so if the server has no
+    held-out examples, or if only the user's own code can run the model.
 
     Raises:
         FedbusError: see ``opened_held_out``.
@@ -55,6 +56,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
     """
     dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
     if started.config.fit:
+        # A statistical model of a table needs no engine.
         of_fit = FitManifest.model_validate_json(find_object(objects, started.artifacts))
         yield FitScorer(of_fit, dataset, find_object(objects, on_server(dataset.held_out))).scores_now
         return

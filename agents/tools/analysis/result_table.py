@@ -35,13 +35,12 @@ def as_pandas(table: ResultTable) -> Any:
     pandas = import_package("pandas", "pandas")
     types = {float: "float64", int: "int64", datetime: "datetime64[us, UTC]"}
     columns = zip(*table.rows, strict=True) if table.rows else [()] * len(table.columns)
-    return pandas.DataFrame(
-        {
-            # Only the type with a capital letter can hold missing integers.
-            name: pandas.Series(list(values), dtype="Int64" if kind is int and None in values else types.get(kind))
-            for (name, kind), values in zip(table.columns.items(), columns, strict=True)
-        }
-    )
+    series = {}
+    for (name, kind), values in zip(table.columns.items(), columns, strict=True):
+        # Only the type with a capital letter can hold missing integers.
+        dtype = "Int64" if kind is int and None in values else types.get(kind)
+        series[name] = pandas.Series(list(values), dtype=dtype)
+    return pandas.DataFrame(series)
 
 
 def as_polars(table: ResultTable) -> Any:

@@ -1,4 +1,8 @@
-"""Record runs, with or without their updates."""
+"""Record a run in a file, for ``fedbus record`` and for simulations.
+
+A recording has all events of the run, and some of the *objects* to which they refer: models, updates and examples. The
+bus writes the file. This module chooses the objects of a *summary*, which needs knowledge of federated learning.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_models
 from fedbus.agents.tools.analysis.fit_tables import result_in
-from fedbus.agents.tools.analysis.replay.outcome import first_start
+from fedbus.agents.tools.analysis.replay.recorded import first_start
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.weights import whole_model_roles
@@ -40,7 +44,7 @@ async def record_run(
 ) -> RecordingCounts:
     """Write a run, as far as it has got, to a ``.jsonl`` or ``.jsonl.gz`` file.
 
-    After the withdrawal of a site, the recording is always a summary.
+    Withdrawing a site from a run deletes its updates, so the recording of such a run is always a summary.
 
     This raises the same errors as ``fedbus.bus.recording.files.record``.
     """
@@ -60,16 +64,20 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
         return []
     dataset = await read_document(bus, started.dataset, RunDataset)
     models = await find_models(bus, started)
-    rounds = {0, models.pick(None), *([models.best.round] if models.best else [])}
-    refs = [started.dataset, started.artifacts, *([dataset.truth] if dataset.truth else [])]
-    refs += await _exported_files(bus, started.artifacts) if started.config.has_graph else []
+    rounds = {0, models.pick(None)}
+    if models.best:
+        rounds.add(models.best.round)
+    refs: list[Ref | None] = [started.dataset, started.artifacts, dataset.truth]
+    if started.config.has_graph:
+        refs += await _exported_files(bus, started.artifacts)
     if result := result_in(events):
         refs.append(result)
     refs += [models.models[number] for number in sorted(rounds)]
     refs += [data.spec for data in payloads if isinstance(data, RoundPlanned)]
-    refs += [data.details for data in payloads if isinstance(data, ModelEvaluated) and data.details]
-    refs += [data.sums for data in payloads if isinstance(data, UserEvaluated) and data.sums]
-    return list({ref.sha256: ref for ref in refs}.values())
+    refs += [data.details for data in payloads if isinstance(data, ModelEvaluated)]
+    refs += [data.sums for data in payloads if isinstance(data, UserEvaluated)]
+    by_digest = {ref.sha256: ref for ref in refs if ref is not None}
+    return list(by_digest.values())
 
 
 async def _exported_files(bus: EventBus, artifacts: Ref) -> list[Ref]:

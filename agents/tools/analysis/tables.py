@@ -1,4 +1,9 @@
-"""Convert a run into tables of its rounds, tasks, clients, classes and users' results."""
+"""Convert a run into tables of typed values, for data frames in Python and for the CSV and Parquet exports.
+
+``table_of`` returns a table by name, from the run's *view*: the state that follows from its events. A table has only
+the columns that the run can fill, which ``view.has`` (a ``RunContents``) tells. A run with masked updates, for example,
+has no figures of single users, but noisy means over them.
+"""
 
 from __future__ import annotations
 
@@ -9,12 +14,12 @@ from types import NoneType
 from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, ModelFigures
+from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure, ModelFigures
 from fedbus.agents.core.views.round import TaskView
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
 from fedbus.agents.tools.analysis.report import build_report
-from fedbus.agents.tools.analysis.report.build import RoundReport
+from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.bus.errors import FedbusError
 
@@ -29,8 +34,8 @@ _BUDGET_COLUMNS = {
     "noisy_loss": "loss",
 }
 """The columns of runs with a privacy budget, each with its field in ``RoundPrivacy``."""
-_NOISY = ("noisy_accuracy", "noisy_loss")
-_NEW = ("new_examples", "corrections")
+_NOISY_MEANS = ("noisy_accuracy", "noisy_loss")
+_REPORTED_COUNTS = ("new_examples", "corrections")
 _NEEDED_BY = {
     "user_figures": (
         "images",
@@ -39,11 +44,12 @@ _NEEDED_BY = {
         "predict_s",
         "train_s",
         "own_accuracy_before",
-        *_NEW,
+        *_REPORTED_COUNTS,
     ),
-    "labels": ("images", "mismatched_images", "trained_images", "predict_s", "own_accuracy_before", *_NOISY),
+    "labels": ("images", "mismatched_images", "trained_images", "predict_s", "own_accuracy_before", *_NOISY_MEANS),
     "classes": ("own_accuracy_before", "noisy_accuracy", "corrections"),
-    "visitors": (*_NEW, "went_back_to"),
+    "places": _REPORTED_COUNTS,
+    "shared_model": ("went_back_to",),
     "evaluations": (*ModelFigures.model_fields, "evaluation_seconds"),
     "budget": tuple(_BUDGET_COLUMNS),
 }
@@ -58,7 +64,7 @@ _ROUND_COLUMNS: dict[str, type] = {
     **{key: float for key, measure in MEASURES.items() if not measure.is_criterion},
     **dict.fromkeys(("own_accuracy_before", *_BUDGET_COLUMNS, *ModelFigures.model_fields), float),
     **dict.fromkeys(("megabytes_up", "megabytes_down"), float),
-    **dict.fromkeys((*_NEW, "went_back_to"), int),
+    **dict.fromkeys((*_REPORTED_COUNTS, "went_back_to"), int),
 }
 """The columns of ``rounds``. ``RoundReport`` describes most of them. A name that is repeated keeps its first place.
 
@@ -136,32 +142,49 @@ def round_rows(view: RunView) -> list[RoundReport]:
 
 def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
     """Return the table of these rounds. For a quantity, the column ``accuracy`` is called ``r2``."""
-
-    def values(row: RoundReport) -> dict[str, Any]:
-        spent = {name: getattr(row.privacy, field, None) for name, field in _BUDGET_COLUMNS.items()}
-        if not (view.has.predictions or view.has.visitors):
-            spent["noisy_accuracy"] = None
-        spent |= {each.key: each.of(row) for each in own} | {"scored_by": " ".join(row.scored_by)}
-        return vars(row) | spent | {"own_accuracy_before": view.rounds[row.round].base_agreement if row.round else None}
-
+    measures = _reported_measures(view)
     columns = _columns_of(view, _ROUND_COLUMNS)
+    columns |= {measure.key: float for measure in measures}
+    if view.has.named_users:
+        columns["scored_by"] = str
+    select = itemgetter(*columns)
+    rows = [select(_round_values(view, row, measures)) for row in rounds]
+    renamed = {view.has.metric.key if name == ACCURACY.key else name: kind for name, kind in columns.items()}
+    return ResultTable(renamed, rows)
+
+
+def _reported_measures(view: RunView) -> list[Measure]:
+    """Return the measures, besides the main one, that sites or a user's own code have reported in any round."""
     has_own_code = view.started is not None and view.started.config.code_digest
-    scores = view.scored.values() if view.real_users or has_own_code else ()
-    own = dict.fromkeys(each for it in scores for each in it.score.measures() if each is not view.has.metric)
-    columns |= {each.key: float for each in own} | ({"scored_by": str} if view.real_users else {})
-    named = {view.has.metric.key if name == ACCURACY.key else name: kind for name, kind in columns.items()}
-    return ResultTable(named, list(map(itemgetter(*columns), map(values, rounds))))
+    if not (view.has.named_users or has_own_code):
+        return []
+    measures = [measure for scored in view.scored.values() for measure in scored.score.measures()]
+    return list(dict.fromkeys(measure for measure in measures if measure is not view.has.metric))
+
+
+def _round_values(view: RunView, row: RoundReport, measures: Iterable[Measure]) -> dict[str, Any]:
+    """Return a round's value for each column that the table can have."""
+    values = dict(vars(row))
+    values |= {name: getattr(row.privacy, field, None) for name, field in _BUDGET_COLUMNS.items()}
+    if not view.has.reported_accuracy:
+        values["noisy_accuracy"] = None
+    values |= {measure.key: measure.of(row) for measure in measures}
+    values["scored_by"] = " ".join(row.scored_by)
+    values["own_accuracy_before"] = view.rounds[row.round].base_agreement if row.round else None
+    return values
 
 
 def classes_table(view: RunView, rounds: Iterable[int]) -> ResultTable:
     """Return a row for each of these rounds whose details the view has noted, and each class with held-out examples."""
-    rows = [
-        (number, name, examples, *(results.measures.of(key, at) for key in CLASS_MEASURES))
-        for number in rounds
-        if (results := view.by_class.get(number)) is not None
-        for at, (name, examples) in enumerate(zip(results.names, results.examples, strict=True))
-        if examples
-    ]
+    rows = []
+    for number in rounds:
+        results = view.by_class.get(number)
+        if results is None:
+            continue
+        for index, (name, examples) in enumerate(zip(results.names, results.examples, strict=True)):
+            if examples:
+                values = [results.measures.of(key, index) for key in CLASS_MEASURES]
+                rows.append((number, name, examples, *values))
     return ResultTable({"round": int, "name": str, "examples": int, **dict.fromkeys(CLASS_MEASURES, float)}, rows)
 
 
@@ -215,13 +238,14 @@ def results_table(results: UserResults) -> ResultTable:
 def _real_results(view: RunView) -> ResultTable:
     """Return ``results_table`` for real users. ``after`` is the score of ``round``, and ``measure`` names the score."""
     report = build_report(view, None)
-    scores, numbers = attrgetter("base", "together", "alone"), ("round", "alone_round", "held_out")
-    types: dict[str, type] = {"user": str, "examples": int, "before": float, "after": float, "alone": float}
-    rows = [
-        (user.user, user.examples, *map(report.metric.of, scores(user)), *attrgetter(*numbers)(user), report.metric.key)
-        for user in report.real_users
-    ]
-    return ResultTable({**types, **dict.fromkeys(numbers, int), "measure": str}, rows)
+    measure = report.metric
+    columns: dict[str, type] = {"user": str, "examples": int, "before": float, "after": float, "alone": float}
+    columns |= {"round": int, "alone_round": int, "held_out": int, "measure": str}
+    rows = []
+    for user in report.real_users:
+        scores = [measure.of(score) for score in (user.base, user.together, user.alone)]
+        rows.append((user.user, user.examples, *scores, user.round, user.alone_round, user.held_out, measure.key))
+    return ResultTable(columns, rows)
 
 
 def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None = None) -> ResultTable:
@@ -242,7 +266,7 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
             return _table(view, ClientRow, client_rows(view))
         case "classes":
             return classes_table(view, sorted(view.by_class))
-        case "user_results" if view.real_users:
+        case "user_results" if view.has.named_users:
             return _real_results(view)
         case "user_results":
             if results is None:
@@ -256,10 +280,16 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
 
 def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:
     """Return those of the columns that this run has."""
-    lacking = {name for need, names in _NEEDED_BY.items() if not getattr(view.has, need) for name in names}
-    lacking |= {key for key, measure in MEASURES.items() if measure.needs and not getattr(view.has, measure.needs)}
-    if view.has.visitors and view.has.budget and view.has.classes:
-        lacking.remove("noisy_accuracy")
+    lacking: set[str] = set()
+    for capability, names in _NEEDED_BY.items():
+        if not getattr(view.has, capability):
+            lacking.update(names)
+    for key, measure in MEASURES.items():
+        if measure.needs and not getattr(view.has, measure.needs):
+            lacking.add(key)
+    # Clients can report an accuracy although the server has no labels.
+    if view.has.reported_accuracy and view.has.budget and view.has.classes:
+        lacking.discard("noisy_accuracy")
     if not view.criterion.class_name:
         lacking.add("of_class")
     return {name: kind for name, kind in columns.items() if name not in lacking}
@@ -272,7 +302,8 @@ def _table(view: RunView, row: type[tuple[Any, ...]], rows: Sequence[tuple[Any, 
 
 def _field_types(row: type[tuple[Any, ...]]) -> dict[str, type]:
     """Return the type of each field, without ``None`` for optional ones."""
-    hints = get_type_hints(row)
-    return {
-        name: next(part for part in get_args(hint) or (hint,) if part is not NoneType) for name, hint in hints.items()
-    }
+    types = {}
+    for name, hint in get_type_hints(row).items():
+        alternatives = get_args(hint) or (hint,)
+        types[name] = next(kind for kind in alternatives if kind is not NoneType)
+    return types

@@ -78,18 +78,23 @@ def as_markdown(table: TextTable) -> str:
     """Return the table as Markdown. Its texts stay text."""
     lines = [[markdown_text(cell) for cell in row] for row in (table.headings, *table.rows)]
     widths = [max(3, *map(len, column)) for column in zip(*lines, strict=True)]
-    rule = ["-" * width if at < table.labels else "-" * (width - 1) + ":" for at, width in enumerate(widths)]
-    padded = [
-        [f"{cell:{'<' if at < table.labels else '>'}{widths[at]}}" for at, cell in enumerate(row)] for row in lines
-    ]
-    text = "".join(f"| {' | '.join(row)} |\n" for row in (padded[0], rule, *padded[1:]))
+    columns = []
+    for index, (cells, width) in enumerate(zip(zip(*lines, strict=True), widths, strict=True)):
+        if index < table.labels:
+            heading, *body = [cell.ljust(width) for cell in cells]
+            rule = "-" * width
+        else:
+            heading, *body = [cell.rjust(width) for cell in cells]
+            rule = ":".rjust(width, "-")
+        columns.append([heading, rule, *body])
+    text = "".join(f"| {' | '.join(row)} |\n" for row in zip(*columns, strict=True))
     return f"{text}\n{markdown_text(table.caption)}\n"
 
 
 def as_latex(table: TextTable) -> str:
     """Return the table as LaTeX, for the package booktabs. Its texts stay text."""
     header, *rows = [_latex_row(row) for row in (table.headings, *table.rows)]
-    columns = "l" * table.labels + "r" * (len(table.headings) - table.labels)
+    columns = ("l" * table.labels).ljust(len(table.headings), "r")
     lines = [
         f"% {_latex(table.caption)}",
         r"% \usepackage{booktabs}",

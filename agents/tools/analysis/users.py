@@ -1,5 +1,8 @@
 """Compute the accuracy for each user of a run, from its events or with the examples themselves.
 
+``fedbus users`` calls ``measure_users``. *Held-back* examples are a user's own ones that the run did not train on.
+*Held-out* examples are the server's test set, whose results by class are weighted with the classes of the user.
+
 For comparison, each user can also train a model alone. The work runs in the worker processes of simulations.
 """
 
@@ -23,6 +26,7 @@ from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelPublished,
     RoundPlanned,
+    RunStarted,
     TaskAssigned,
     UpdateSubmitted,
 )
@@ -75,6 +79,20 @@ async def results_from_events(bus: EventBus, events: Sequence[Stored]) -> UserRe
     return user_results(events, details)
 
 
+def _check_training_alone(started: RunStarted) -> None:
+    """Raise NoUserResultsError if the run's training cannot be repeated for a user alone."""
+    has = contents_of(started)
+    if has.coefficients:
+        raise NoUserResultsError("only the sites of a fit have models alone", hint="omit --alone")
+    if not has.training_steps:
+        raise NoUserResultsError("users who send class sums train no models alone", hint="omit --alone")
+    if not has.user_figures:
+        raise NoUserResultsError(
+            "a protected run hides on which examples its users trained, so fedbus cannot repeat their training",
+            hint="omit --alone",
+        )
+
+
 async def measure_users(
     bus: EventBus, events: Sequence[Stored], *, alone: bool, workers: int, progress: Progress = lambda done, total: None
 ) -> UserResults:
@@ -89,15 +107,8 @@ async def measure_users(
     """
     users = labelled_users(events)
     config = users.started.config
-    if alone and config.fit:
-        raise NoUserResultsError("only the sites of a fit have models alone", hint="omit --alone")
-    if alone and config.has_class_sums:
-        raise NoUserResultsError("users who send class sums train no models alone", hint="omit --alone")
-    if alone and not contents_of(users.started).user_figures:
-        raise NoUserResultsError(
-            "a protected run hides on which examples its users trained, so fedbus cannot repeat their training",
-            hint="omit --alone",
-        )
+    if alone:
+        _check_training_alone(users.started)
     # Only predictions of the examples themselves, or of personal models, need more than the events.
     needs_newest = config.held_back > 0 or users.have_models
     if not alone and not needs_newest:
@@ -192,14 +203,14 @@ class _LoneLearner(EngineLearner):
 
     def _measure(self, task: TaskAssigned, shared: RoundInputs) -> _MeasuredUser:
         examples = self._examples(task)
-        what = self._measurement
-        models = [] if what.newest is None else [what.base, self._model_of(task.user, what.newest)]
-        if what.tasks is not None:
-            models.append(self._trained_alone(what.tasks.get(task.user, ()), examples))
+        measurement = self._measurement
+        models = [] if measurement.newest is None else [measurement.base, self._model_of(task.user, measurement.newest)]
+        if measurement.tasks is not None:
+            models.append(self._trained_alone(measurement.tasks.get(task.user, ()), examples))
         if self._measurement.held_back is None:
             measured, correct = self._by_class(task, models)
         else:
-            measured, correct = self._on_held_back(TaskInputs(task, shared.spec, examples, what.base), models)
+            measured, correct = self._on_held_back(TaskInputs(task, shared.spec, examples, measurement.base), models)
         return _MeasuredUser(task.user, b"", "", 0.0, None, measured=measured, correct=correct)
 
     def _model_of(self, user: str, newest: Vector) -> Vector:
@@ -207,8 +218,8 @@ class _LoneLearner(EngineLearner):
         state = self._measurement.states.get(user)
         if state is None:
             return newest
-        own = personal_parameters(self._manifest.trainable, self._measurement.personal)
-        return state if own is None else np.where(own, state, newest)
+        is_personal = personal_parameters(self._manifest.trainable, self._measurement.personal)
+        return state if is_personal is None else np.where(is_personal, state, newest)
 
     def _trained_alone(self, tasks: Sequence[TaskAssigned], examples: Tensor) -> Vector:
         parameters = self._measurement.base
@@ -218,24 +229,30 @@ class _LoneLearner(EngineLearner):
         return parameters
 
     def _on_held_back(self, inputs: TaskInputs, models: Sequence[Vector]) -> tuple[int, tuple[float, ...]]:
+        """Return the number of the user's held-back examples, and how many of them each model gets right."""
         assert self._measurement.held_back is not None
         indices = sorted(self._measurement.held_back.get(inputs.task.user, ()))
+        if not indices:
+            return 0, ()
         labels = np.array([inputs.task.labels[index] for index in indices], np.int64)
         correct = []
-        for model in models if indices else ():
+        for model in models:
             self._model.begin(model, None)
             (predicted,) = predict_tasks([inputs], self._task_type, self._model)
             correct.append(float(np.count_nonzero(predicted.labels[indices] == labels)))
         return len(indices), tuple(correct)
 
     def _by_class(self, task: TaskAssigned, models: Sequence[Vector]) -> tuple[int, tuple[float, ...]]:
-        measured, sums = 0, []
+        """Return how many of the user's labels have a held-out accuracy, and the sum of these for each model."""
+        labels = [label for label in task.labels if label is not None]
+        measured = 0
+        sums = []
         for model in models:
             by_class = self._base_by_class if model is self._measurement.base else self._accuracies(model)
-            accuracies = [by_class[label] for label in task.labels if label is not None and label < len(by_class)]
-            known = [accuracy for accuracy in accuracies if accuracy is not None]
-            measured = len(known)
-            sums.append(sum(known))
+            of_labels = [by_class[label] for label in labels if label < len(by_class)]
+            accuracies = [accuracy for accuracy in of_labels if accuracy is not None]
+            measured = len(accuracies)
+            sums.append(sum(accuracies))
         return measured, tuple(sums)
 
     def _accuracies(self, model: Vector) -> tuple[float | None, ...]:
@@ -257,10 +274,12 @@ def _results(
 ) -> UserResults:
     """Combine what was measured. ``shared`` has the results that followed from the events."""
     if shared is not None:
-        own = [measured[user] for user in shared.users]
-        return replace(shared, alone=np.array([user.correct[0] / user.measured for user in own]))
+        lone_results = [measured[user] for user in shared.users]
+        return replace(shared, alone=np.array([user.correct[0] / user.measured for user in lone_results]))
     counts = np.array([measured[user].measured for user in users.labels], np.int64)
-    columns = np.array([measured[user].correct or (0.0,) * (2 + alone) for user in users.labels]).T
+    # The columns are those of the base model, the newest model and, if requested, the user's own one.
+    unmeasured = (0.0, 0.0, 0.0) if alone else (0.0, 0.0)
+    columns = np.array([measured[user].correct or unmeasured for user in users.labels]).T
     return results_of("held-back" if users.started.config.held_back else "classes", newest, users, counts, *columns)
 
 
@@ -294,8 +313,8 @@ async def _personal_models(
     states.begin(dataset.states)
     for stored in events:
         states.fold(stored)
-    found = {user: ref for user in users.labels if (ref := states.of(user)) is not None}
-    return {user: decode_state(await bus.objects.get(ref), parameters) for user, ref in found.items()}
+    refs = {user: states.of(user) for user in users.labels}
+    return {user: decode_state(await bus.objects.get(ref), parameters) for user, ref in refs.items() if ref is not None}
 
 
 def _trained_tasks(events: Sequence[Stored]) -> dict[str, list[TaskAssigned]]:

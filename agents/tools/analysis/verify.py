@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
@@ -34,17 +34,15 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.deletion.withdrawn_runs import check_not_withdrawn
 from fedbus.agents.runtime.retention import first_kept_round
+from fedbus.agents.tools.analysis.replay.dispatching import DispatcherReplay
+from fedbus.agents.tools.analysis.replay.dry_run import DryRun
+from fedbus.agents.tools.analysis.replay.evaluations import EvaluatorReplay
 from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
-from fedbus.agents.tools.analysis.replay.outcome import Replay, first_start
+from fedbus.agents.tools.analysis.replay.outcome import Replay
 from fedbus.agents.tools.analysis.replay.pooling import PoolingReplay
-from fedbus.agents.tools.analysis.replay.rounds import (
-    LOST_OBJECT_CODES,
-    AggregatorReplay,
-    DispatcherReplay,
-    DryRun,
-    state_digest,
-)
-from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay
+from fedbus.agents.tools.analysis.replay.recorded import first_start
+from fedbus.agents.tools.analysis.replay.rounds import LOST_OBJECT_CODES, AggregatorReplay, state_digest
+from fedbus.agents.tools.analysis.replay.single_events import GatewayReplay
 from fedbus.bus.broker.erasure import erased_sequences
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -58,58 +56,74 @@ from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.bus.schemas.values import Ref
 
 D = TypeVar("D", bound=BaseModel)
-_FACTS: dict[type[Payload], tuple[tuple[str, Callable[[Any], object], str], ...]] = {
+MOST_GAPS = 100
+"""Most missing events that are reported one by one."""
+
+
+class _Fact(NamedTuple):
+    """A value that a recorded event must share with the replayed one, and the code and text of the problem if not."""
+
+    code: str
+    value: Callable[[Any], object]
+    text: str
+
+
+_FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
     RoundPlanned: (
-        ("server_state", state_digest, "the planned server state is not that of the previous round"),
-        ("removal", lambda plan: plan.without, "the round takes out other answers than were requested"),
+        _Fact("server_state", state_digest, "the planned server state is not that of the previous round"),
+        _Fact("removal", lambda plan: plan.without, "the round takes out other answers than were requested"),
     ),
     TaskAssigned: (
-        (
+        _Fact(
             "labels",
             lambda task: (task.shard, task.labels),
             "the task of {event.user} has other examples or labels than follow from those of the labeller",
         ),
     ),
     RoundClosed: (
-        (
+        _Fact(
             "accepted",
             lambda closed: closed.accepted,
             "{replayed} updates count, but {recorded} according to round.closed",
         ),
-        (
+        _Fact(
             "tasks",
             lambda closed: closed.accepted + closed.missing + closed.rejected,
             "round.closed accounts for {recorded} tasks, but {replayed} were planned",
         ),
     ),
     ModelPublished: (
-        ("parent", lambda model: model.parent, "the model's parent is not the planned base model"),
-        (
+        _Fact("parent", lambda model: model.parent, "the model's parent is not the planned base model"),
+        _Fact(
             "inputs",
             lambda model: (model.inputs_digest, model.updates),
             "the inputs recorded for the model are not the accepted updates",
         ),
-        (
+        _Fact(
             "strategy",
             lambda model: model.strategy,
             "the model was aggregated by {recorded}, but the run's strategy is {replayed}",
         ),
-        (
+        _Fact(
             "aggregate",
             lambda model: model.model.sha256,
             "the model is {recorded}, but its accepted updates give {replayed}",
         ),
-        ("server_state", state_digest, "the server state is {recorded}, but its accepted updates give {replayed}"),
-        ("answers", lambda model: model.head, "the model claims {recorded}, but its class sums give {replayed}"),
-        ("privacy", lambda model: model.privacy, "the run reports {recorded}, but its unmasked sum gives {replayed}"),
+        _Fact("server_state", state_digest, "the server state is {recorded}, but its accepted updates give {replayed}"),
+        _Fact("answers", lambda model: model.head, "the model claims {recorded}, but its class sums give {replayed}"),
+        _Fact(
+            "privacy", lambda model: model.privacy, "the run reports {recorded}, but its unmasked sum gives {replayed}"
+        ),
     ),
-    ModelEvaluated: (("evaluation", lambda scores: scores.model, "the evaluated model is not the round's model"),),
+    ModelEvaluated: (_Fact("evaluation", lambda scores: scores.model, "the evaluated model is not the round's model"),),
     RunFinished: (
-        ("rounds", lambda end: end.status, "the run has {recorded}, but according to its rounds it has {replayed}"),
-        ("final_model", lambda end: end.final_model, "the final model is not the model of the last round"),
+        _Fact(
+            "rounds", lambda end: end.status, "the run has {recorded}, but according to its rounds it has {replayed}"
+        ),
+        _Fact("final_model", lambda end: end.final_model, "the final model is not the model of the last round"),
     ),
 }
-"""What a recorded event must have in common with the replayed one: the code of the problem, the value, and a text."""
+"""The facts of each type of event. A text can name the ``event``, and the ``recorded`` and ``replayed`` values."""
 
 
 @dataclass(frozen=True)
@@ -173,9 +187,9 @@ async def verify_recording(recording: RecordingContent) -> Verification:
 
 
 def check_sequence(sequences: Sequence[int], first: int, last: int) -> list[Problem]:
-    """Report numbers from ``first`` to ``last`` that are missing in ``sequences``, at most 100 of them."""
+    """Report numbers from ``first`` to ``last`` that are missing in ``sequences``, at most ``MOST_GAPS`` of them."""
     missing = sorted(set(range(first, last + 1)) - set(sequences))
-    return [Problem("sequence_gap", f"the stream has no event {number}", number) for number in missing[:100]]
+    return [Problem("sequence_gap", f"the stream has no event {number}", number) for number in missing[:MOST_GAPS]]
 
 
 async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification) -> Verification:
@@ -188,8 +202,11 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
         return result
     result.first_round = first_kept_round(started, events)
     # The replays get no objects, so they compare only events. ``_recompute`` reads the models and updates.
-    aggregator, unused = AggregatorReplay(started, {}, has_updates=False), Replay(started.run)
-    checks, dispatcher = [aggregator.check], DispatcherReplay(started, {})
+    aggregator = AggregatorReplay(started, {}, has_updates=False)
+    dispatcher = DispatcherReplay(started, {})
+    checks = [aggregator.check]
+    # The differences that the replays note can be due to timing. Only the events that they return are used.
+    unused = Replay(started.run)
     if dataset := await _document(driver.objects, result, "the dataset", started.dataset, RunDataset):
         # This machine need not accept the run's settings. For example, it may lack the strategy.
         dispatcher.state.read_users(dataset)
@@ -214,8 +231,10 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
             if isinstance(decided, ModelPublished):
                 found += _contradictions(stored, "it failed with unusable_sum, but its uploads and sums give a model")
         for check in checks:
-            if (replayed := check(stored, unused)) is not data:
+            replayed = check(stored, unused)
+            if replayed is not data:
                 found += _contradictions(stored, replayed)
+        # Recomputing and replaying can find the same problem.
         result.problems += {problem.code: problem for problem in found}.values()
     for number, aggregation in sorted(aggregator.run.rounds.items()):
         budget = dispatcher.state.budget
@@ -241,8 +260,8 @@ async def _check_scores(pooling: PoolingReplay, events: Sequence[Stored], result
 
 def _problems(code: str, outcome: Replay) -> list[Problem]:
     return [
-        Problem(code, f"{each.what}: recorded {each.recorded}, expected {each.replayed}", each.sequence)
-        for each in outcome.differences
+        Problem(code, f"{found.what}: recorded {found.recorded}, expected {found.replayed}", found.sequence)
+        for found in outcome.differences
     ]
 
 
@@ -250,7 +269,8 @@ def _duplicates(events: Sequence[Stored]) -> Iterator[Problem]:
     """Yield the events that have the same subject as an earlier one, because every event has its own subject."""
     seen: dict[str, int] = {}
     for stored in events:
-        if (subject := event_subject(stored.event.data)) in seen:
+        subject = event_subject(stored.event.data)
+        if subject in seen:
             yield Problem("written_twice", f"{subject} is a duplicate of event {seen[subject]}", stored.sequence)
         seen.setdefault(subject, stored.sequence)
 
@@ -275,7 +295,8 @@ def _contradictions(stored: Stored, replayed: object) -> Iterator[Problem]:
         case RunFinished(status="completed"):
             code, what = "rounds", "the run completed, but not all of its rounds have a model"
         case RoundPlanned() | TaskAssigned() | RoundClosed():
-            code, what = _FACTS[type(data)][0][0], f"{data.TYPE} does not follow from the events before it"
+            code = _FACTS[type(data)][0].code
+            what = f"{data.TYPE} does not follow from the events before it"
         case _:
             return
     yield Problem(code, where + what, stored.sequence)
@@ -286,7 +307,8 @@ async def _recompute(driver: DryRun, aggregation: RoundAggregation, result: Veri
     if aggregation.state.closed is None or aggregation.is_over:
         return None
     result.models += 1
-    if isinstance(made := await driver.last_event(aggregation), ModelPublished):
+    made = await driver.last_event(aggregation)
+    if isinstance(made, ModelPublished):
         return made
     reason = made.reason if isinstance(made, RoundFailed) else made
     text = f"round {aggregation.state.round}: its model cannot be recomputed: {reason}"
@@ -313,6 +335,9 @@ async def _check_round(
     if spec and budget.contradicts(state.plan, spec):
         text = f"{where}: clients got another norm or other statements than the events have"
         result.problems.append(Problem("protection", text))
+    if not result.has_updates:
+        return
+    # Each entry has the name of an object, its reference, and the sequence of the event to report.
     needed: list[tuple[str, Ref | None, int | None]] = []
     if not has_read_updates:
         needed += [(f"update of {one.update.user}", one.update.update, one.sequence) for one in accepted]
@@ -322,7 +347,7 @@ async def _check_round(
         needed += [("base model", state.plan.base_model, None), ("server state", state.plan.server_state, None)]
     if state.published is not None:
         needed += [("model", state.published.model, None), ("server state", state.published.server_state, None)]
-    for what, ref, sequence in needed if result.has_updates else ():
+    for what, ref, sequence in needed:
         try:
             if ref is not None:
                 await objects.check(ref)

@@ -28,12 +28,13 @@ from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.runtime.retention import first_kept_round
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
 from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, listed
 from fedbus.agents.tools.analysis.replay import HeldOut
-from fedbus.agents.tools.analysis.replay.outcome import Objects, find_object, parameters_of, recorded_start
+from fedbus.agents.tools.analysis.replay.recorded import Objects, find_object, parameters_of, recorded_start
 from fedbus.agents.tools.analysis.replay_evaluation import opened_held_out
 from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -95,10 +96,11 @@ class OtherAggregation:
                 "the sums of a fit answer only the recorded models, so they cannot show another run",
                 hint="start or simulate that run; it takes only a few rounds",
             )
-        single = {"leaving out users": self.without, "other clipping": self.clip_to_median, "an attack": self.attack}
-        for wanted, given in single.items():
-            if given:
-                protection_of(config).require_single_updates(wanted)
+        # A protected run has only the sum of its updates.
+        features = {"leaving out users": self.without, "other clipping": self.clip_to_median, "an attack": self.attack}
+        for feature, value in features.items():
+            if value:
+                protection_of(config).require_single_updates(feature)
         name = config.strategy if self.strategy is None else self.strategy
         if (name == CLASS_SUMS) != config.has_class_sums:
             raise SettingsConflictError(
@@ -145,6 +147,7 @@ class AggregatedRound:
         published: the event with the recorded model.
         model: the model according to the other rules.
         users: the users whose updates it is made from.
+        server_state: what the strategy keeps for the next round. ``before`` is that of the previous one.
     """
 
     def __init__(self, published: ModelPublished, aggregation: RoundAggregation, objects: Objects, before: Any) -> None:
@@ -165,6 +168,7 @@ class AggregatedRound:
             return self._made()[0]
 
     def _made(self) -> tuple[Model, Any]:
+        """Add the updates that the sum still lacks, and return the model and the strategy's new server state."""
         aggregation = self._aggregation
         updates = [(pending, self._update(pending)) for pending in aggregation.wanted()]
         for _, error in aggregation.add_all(updates):
@@ -201,7 +205,7 @@ def aggregate_again(
     started = recorded_start(events)
     is_same_strategy = changed.config.strategy == started.config.strategy
     run = RunAggregation(changed)
-    first, newest, state = first_kept_round(started, events), "", None
+    first, previous_model, state = first_kept_round(started, events), "", None
     other_sums: dict[Ref | None, bytes] = {}
     """The class sums that stand in for each recorded server state. Going back continues from an earlier one."""
     for stored in events:
@@ -212,23 +216,23 @@ def aggregate_again(
             plan = aggregation.required_plan()
             if started.config.has_class_sums and plan.server_state is not None:
                 state = other_sums.get(plan.server_state) or find_object(objects, plan.server_state)
-            elif not newest and is_same_strategy and plan.server_state is not None:
+            elif not previous_model and is_same_strategy and plan.server_state is not None:
                 state = find_object(objects, plan.server_state)
-            elif plan.base_model.sha256 != newest:
+            elif plan.base_model.sha256 != previous_model:
                 # The operator chose another base model, which the server state does not fit.
                 state = None
             aggregated = AggregatedRound(data, aggregation, objects, state)
             yield aggregated
-            newest, state = data.model.sha256, aggregated.server_state
+            previous_model, state = data.model.sha256, aggregated.server_state
             if started.config.has_class_sums:
                 other_sums[data.server_state] = aggregated.server_state
             aggregation.release()
         for aggregation, event in run.deliveries(stored):
-            if _senders(started, event.event.data).isdisjoint(without):
+            if senders(started, event.event.data).isdisjoint(without):
                 aggregation.fold(event)
 
 
-def _senders(started: RunStarted, data: Payload) -> set[str]:
+def senders(started: RunStarted, data: Payload) -> set[str]:
     """Return the names that select an update: its user and its visitor. Other events have none."""
     if not isinstance(data, UpdateSubmitted):
         return set()
@@ -275,7 +279,7 @@ class WhatIf:
     def __init__(self, recording: RecordingContent) -> None:
         started = recorded_start(recording.events)
         self._dataset = RunDataset.model_validate_json(find_object(recording.objects, started.dataset))
-        if started.config.visitors and not started.config.has_held_out:
+        if not contents_of(started).evaluations:
             raise ObjectMissingError(
                 "the run has no held-out examples that could measure other models", hint="start a run with --held-out"
             )
@@ -287,7 +291,7 @@ class WhatIf:
         self._objects = {**recording.objects, **examples_and_model(started, recording.objects)}
         self.first_round = first = first_kept_round(started, recording.events)
         payloads = [stored.event.data for stored in recording.events if getattr(stored.event.data, "round", 0) >= first]
-        self._users = {name for data in payloads for name in _senders(started, data)}
+        self._users = {name for data in payloads for name in senders(started, data)}
         self.rounds = tuple(data.round for data in payloads if isinstance(data, ModelPublished))
 
     def start_of(self, other: OtherAggregation) -> RunStarted:
@@ -315,7 +319,8 @@ class WhatIf:
             for aggregated in aggregate_again(self._events, self._objects, changed, without=other.without):
                 recorded = evaluate(parameters_of(self._objects, aggregated.published.model)).score
                 score = recorded if aggregated.is_recorded else evaluate(aggregated.model).score
-                (old, old_loss), (new, loss) = recorded.value_and_loss, score.value_and_loss
+                old, old_loss = recorded.value_and_loss
+                new, loss = score.value_and_loss
                 rows.append(OtherRound(aggregated.published.round, old, new, old_loss, loss, len(aggregated.users)))
                 progress(len(rows), len(self.rounds))
         return rows
@@ -336,10 +341,10 @@ class WhatIf:
         protection_of(self.started.config).require_single_updates("the influence of a user")
         changed = self.start_of(other)
         if number not in (None, *self.rounds) or not self.rounds:
-            raise ModelUnknownError(
-                f"the recording has no model of {'any round' if number is None else f'round {number}'}",
-                hint=f"choose one of {listed(self.rounds).partition(', ')[2]}" if self.rounds else "",
-            )
+            wanted = "any round" if number is None else f"round {number}"
+            # The list begins with the base model, which has no updates.
+            hint = f"choose one of {listed(self.rounds).partition(', ')[2]}" if self.rounds else ""
+            raise ModelUnknownError(f"the recording has no model of {wanted}", hint=hint)
         chosen = self.rounds[-1] if number is None else number
         aggregations = aggregate_again(self._events, self._objects, changed, without=other.without)
         aggregated = next(aggregated for aggregated in aggregations if aggregated.published.round == chosen)

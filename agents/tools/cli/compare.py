@@ -25,7 +25,6 @@ from fedbus.agents.tools.experiments.shown import further_measures
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS, are_only_fits
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import (
-    OPTIONS,
     RunRequest,
 )
 
@@ -72,7 +71,7 @@ def compare(
     comparison with the seeds that have finished.
     """
     wanted = measures_of(metric)
-    request = RunRequest(given_settings(options), OPTIONS)
+    request = RunRequest.from_options(given_settings(options))
     shared = RunPreparer(TerminalListener()).fit_shared(request, needs_artifacts=not are_only_fits((first, second)))
     given = {**shared, **Speed(together, engine, device).given()}
     planned = plan_comparison(

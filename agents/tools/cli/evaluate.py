@@ -82,13 +82,17 @@ def rare_tables(result: ModelComparison) -> list[Table]:
     from fedbus.agents.core.views.classes import SHOWN_RARE_CLASSES, rare_classes
 
     examples = result.a.by_class.examples
-    if not result.a.measures or not (rare := rare_classes(examples)):
+    rare = rare_classes(examples)
+    if not result.a.measures or not rare:
         return []
-    table, a, b = _empty_table(), result.a.by_class.measures, result.b.by_class.measures
-    for at in rare[:SHOWN_RARE_CLASSES]:
-        table.add_row(f"examples of {result.classes[at]}", *[str(examples[at])] * 2, "")
+    table = _empty_table()
+    a, b = result.a.by_class.measures, result.b.by_class.measures
+    for index in rare[:SHOWN_RARE_CLASSES]:
+        table.add_row(f"examples of {result.classes[index]}", *[str(examples[index])] * 2, "")
         for measure in CLASS_MEASURES:
-            _add_change(table, Criterion(measure, result.classes[at]).metric(), a.of(measure, at), b.of(measure, at))
+            _add_change(
+                table, Criterion(measure, result.classes[index]).metric(), a.of(measure, index), b.of(measure, index)
+            )
         table.add_section()
     table.caption = f"always predicting the largest class has an accuracy of {max(examples) / sum(examples):.1%}"
     return [table]
@@ -103,22 +107,26 @@ def comparison_table(result: ModelComparison) -> Table:
     a, b = result.a.score, result.b.score
     _add_change(table, a.metric, a.value, b.value)
     table.add_row("loss", f"{a.loss:.4f}", f"{b.loss:.4f}", f"{b.value_and_loss[1] - a.value_and_loss[1]:+.4f}")
-    for key in (key for key, measure in MEASURES.items() if measure.needs):
-        _add_change(table, Criterion(key).metric(), getattr(a, key), getattr(b, key))
+    for key, measure in MEASURES.items():
+        # Accuracy and loss, which need nothing, have their rows already.
+        if measure.needs:
+            _add_change(table, Criterion(key).metric(), getattr(a, key), getattr(b, key))
     if not result.a.measures:
         table.caption = f"{result.images} examples; the mean error is in the unit of the label"
         return table
     table.add_row("only this model right", str(result.only_a_right), str(result.only_b_right), "", end_section=True)
     rows = [
-        (name, x, y)
-        for name, x, y in zip(result.classes, result.a.by_class.per_class, result.b.by_class.per_class, strict=True)
-        if x is not None and y is not None
+        (name, recall_a, recall_b)
+        for name, recall_a, recall_b in zip(
+            result.classes, result.a.by_class.per_class, result.b.by_class.per_class, strict=True
+        )
+        if recall_a is not None and recall_b is not None
     ]
     rows.sort(key=lambda row: row[1] - row[2])
     if len(rows) > MAX_CLASS_ROWS:
         rows = rows[: MAX_CLASS_ROWS // 2] + rows[-MAX_CLASS_ROWS // 2 :]
-    for name, x, y in rows:
-        table.add_row(name, ACCURACY.text(x), ACCURACY.text(y), ACCURACY.change(y - x))
+    for name, recall_a, recall_b in rows:
+        table.add_row(name, ACCURACY.text(recall_a), ACCURACY.text(recall_b), ACCURACY.change(recall_b - recall_a))
     table.caption = (
         f"{result.images} examples: {result.both_right} both right, {result.both_wrong} both wrong, "
         f"{result.same_prediction} same predictions"

@@ -1,13 +1,14 @@
-"""Describe a run in single lines: each of its events, what it is waiting for, and how long it still takes."""
+"""Describe an event of a run in one line, for ``fedbus watch`` and ``fedbus demo``.
+
+``log_line`` has the few lines that a log needs, and ``detailed_line`` adds those of a live display. Both get the run's
+*view*, which is its state after the event. A *real user* is a site, which scores each model on its own examples. In a
+run with visitors, *pages* are the web pages that get the shared model.
+"""
 
 from __future__ import annotations
 
-from datetime import datetime
-from statistics import fmean
-
 from fedbus.agents.core.rounds.removal_words import parts_in
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     EvaluationFailed,
@@ -32,41 +33,34 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.measures import ACCURACY, LOSS
 from fedbus.agents.core.schemas.real_users import EXCUSED
-from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, choice_note, is_clearly_worse, name_of
-from fedbus.agents.core.views.metric import criterion_text, further_criterion, leading_measure
-from fedbus.agents.core.views.pace import about, time_left
+from fedbus.agents.core.views.best import choice_note, is_clearly_worse, name_of
+from fedbus.agents.core.views.metric import criterion_text, leading_measure
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.visitors import VisitorsView
-from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.agents.tools.cli.run_phrases import (
+    SHOWN_USERS,
+    attack_text,
+    best_text,
+    further_of,
+    marked_user,
+    noun_of,
+    result_text,
+)
+from fedbus.agents.tools.cli.waiting_lines import waiting_line as waiting_line  # MOVED
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import first_of
 
 SHOWN_REJECTIONS = 3
 """Rejections of a round that get their own line. A faulty client could cause many, so the round's line counts them."""
 
-SHOWN_USERS = 8
-"""Most real users that a line names."""
-
-SHOWN_ATTACKERS = 5
-"""Names of hostile users in the line about a run's attack, so that it fits a terminal."""
-
 
 def log_line(stored: Stored, view: RunView) -> str | None:
     """Return the log line of an event that was just applied to ``view``, or ``None`` if a log leaves it out."""
     match stored.event.data:
         case RunStarted() as data:
-            users = (
-                f"rounds of {number_of(data.users, 'visitors')}" if view.visitors else number_of(data.users, "users")
-            )
-            rounds = data.config.rounds_in_words
-            users = f"at {first_of(list(view.real_users), SHOWN_USERS)}" if view.real_users else users
-            attack = f"; {text}" if (text := attack_text(data)) else ""
-            by = f", started by {data.by}" if data.by else ""
-            return f"run {data.run}: {users}, {rounds}, seed {data.config.seed}{by}{attack}{_privacy_clause(view)}"
+            return _start_line(data, view)
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
         case UserJoined() as data:
@@ -92,7 +86,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             )
         case RoundFailed() as data:
             verb = "was dropped" if view.has.survives(data.code) else "failed"
-            return f"round {data.round} {verb}: {data.reason}{f' [{data.code}]' if data.code else ''}"
+            code = f" [{data.code}]" if data.code else ""
+            return f"round {data.round} {verb}: {data.reason}{code}"
         case RoundPlanned() as data if view.visitors and data.round in view.visitors.went_back:
             return f"round {data.round} goes back to {name_of(view.visitors.shared_round)}"
         case ModelPublished() as data if view.visitors:
@@ -104,9 +99,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case ModelEvaluated() as data:
             return _evaluation_line(data, view) + _held_back_clause(view, data.round)
         case EvaluationFailed() as data if data.reason.startswith("no scores"):
-            return (
-                f"round {data.round}: new model of {number_of(view.rounds[data.round].counted, 'updates')}, no scores"
-            )
+            updates = number_of(view.rounds[data.round].counted, "updates")
+            return f"round {data.round}: new model of {updates}, no scores"
         case EvaluationFailed() as data:
             held_back = _held_back_clause(view, data.round)
             return f"round {data.round}: the model could not be evaluated: {data.reason}{held_back}"
@@ -118,7 +112,22 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return None
 
 
+def _start_line(data: RunStarted, view: RunView) -> str:
+    participants = view.wording.participants.format(
+        count=number_of(data.users, view.wording.users), names=first_of(list(view.real_users), SHOWN_USERS)
+    )
+    line = f"run {data.run}: {participants}, {data.config.rounds_in_words}, seed {data.config.seed}"
+    if data.by:
+        line += f", started by {data.by}"
+    if attack := attack_text(data):
+        line += f"; {attack}"
+    if privacy := privacy_of(view):
+        line += f"; {privacy.line}. {' '.join(privacy.notes)}"
+    return line
+
+
 def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_classes: bool) -> str:
+    """Describe a model that visitors have trained, or one from which the operator has removed answers."""
     removal = visitors.choice.taken_out.get(data.round)
     source = f"without {parts_in(removal)}" if removal else f"of {number_of(data.updates, 'visitors')}"
     line = f"round {data.round}: new model {source}"
@@ -142,34 +151,9 @@ def _held_back_clause(view: RunView, number: int) -> str:
     return f"; {why}pages keep {name_of(choice.round)}"
 
 
-def _privacy_clause(view: RunView) -> str:
-    """Return a clause with the figures of a protected run and what they promise, or an empty string."""
-    return f"; {privacy.line}. {' '.join(privacy.notes)}" if (privacy := privacy_of(view)) else ""
-
-
-def result_text(view: RunView) -> str:
-    """Return the result of a run with a stop rule, or an empty string."""
-    result = view.independent_result
-    return f"{criterion_text(result.criterion, result.reported, is_named=True)} on {REPORT_HALF}" if result else ""
-
-
-def best_text(view: RunView, best: ScoredRound) -> str:
-    """Return the value of the run's criterion for its best round, and on what it was measured."""
-    if view.independent_result:
-        return f"{criterion_text(best.criterion, best.reported)} on that half"
-    note = choice_note(best.round, view.merits)
-    return f"{criterion_text(best.criterion, best.score)} on held-out {noun_of(view)}{note}"
-
-
-def further_of(view: RunView, score: Score) -> Criterion | None:
-    """Return the criterion to show beside the accuracy and the loss of a model of this run, if any."""
-    further = further_criterion(view.criterion, task_type_of(view), score.accuracy, score.recall)
-    is_main_measure = further is not None and further.name == score.metric.name
-    return None if is_main_measure else further
-
-
 def _result_clause(view: RunView) -> str:
-    return f"; result: {text}" if (text := result_text(view)) else ""
+    text = result_text(view)
+    return f"; result: {text}" if text else ""
 
 
 def _best_clause(view: RunView) -> str:
@@ -178,8 +162,10 @@ def _best_clause(view: RunView) -> str:
     if better is None:
         return ""
     quality = best_text(view, better)
-    if better.round or choice_note(better.round, view.merits):
-        return f"; the best model is {f'that of {better.name}' if better.round else better.name}: {quality}"
+    if better.round:
+        return f"; the best model is that of {better.name}: {quality}"
+    if choice_note(better.round, view.merits):
+        return f"; the best model is {better.name}: {quality}"
     newest = view.newest_evaluation
     is_worse = newest is not None and is_clearly_worse(newest.updated, better)
     advice = ": try a lower learning rate" if is_worse else ""
@@ -191,11 +177,11 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RoundStarted() as data:
             return f"round {data.round} started"
-        case RoundPlanned() as data if not view.visitors:
+        case RoundPlanned() as data if not view.has.places:
             earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
             return f"round {data.round} planned: {number_of(data.users, 'tasks')}{earlier}"
         case UpdateSubmitted() as data if not view.has.labels:
-            return f"round {data.round}: update of {data.client if view.visitors else data.user}"
+            return f"round {data.round}: update of {data.client if view.has.places else data.user}"
         case UpdateSubmitted() as data:
             trained = f"{data.metrics.trained_images} {noun_of(view)} trained" if view.has.user_figures else "masked"
             return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
@@ -207,47 +193,27 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
             return f"round {data.round}: helper {data.helper} {answer}"
         case MasksSummed() as data:
             return f"round {data.round}: helper {data.helper} sent its sum of masks"
-        case ModelPublished() as data if data.head and view.visitors:
+        case ModelPublished() as data if data.head and view.has.shared_model:
             return log_line(stored, view)
         case ModelPublished() as data if not (data.fit and data.fit.begins_again):
-            own = f"; {text}" if (text := _own_accuracy_line(view, data.round - 1)) else ""
-            return f"round {data.round}: new model of {number_of(data.updates, 'updates')}{own}"
+            line = f"round {data.round}: new model of {number_of(data.updates, 'updates')}"
+            accuracy = _own_accuracy_line(view, data.round - 1)
+            return f"{line}; {accuracy}" if accuracy else line
         case _:
             return log_line(stored, view)
 
 
-def attack_text(started: RunStarted) -> str:
-    """Return a clause with the run's attack and the first hostile users, or an empty string."""
-    if started.config.attack is None:
-        return ""
-    names = first_of(started.attackers, SHOWN_ATTACKERS)
-    return f"{started.config.attack.kind} by {number_of(len(started.attackers), 'hostile users')}: {names}"
-
-
-def marked_user(view: RunView, user: str) -> str:
-    """Return the name of a user, with a mark if the user is hostile."""
-    return f"{user} (hostile)" if view.started is not None and user in view.started.attackers else user
-
-
 def _labelling_line(view: RunView) -> str | None:
+    """Return the totals of labelling once the last user has labels, and ``None`` before that."""
     labels = view.labels
     if labels is None or len(view.labelled) != view.users:
         return None
-    labelled, users = number_of(labels.labelled_images, noun_of(view)), number_of(view.users, "users")
+    labelled = number_of(labels.labelled_images, noun_of(view))
     reasons = ", ".join(f"{count} {reason.replace('_', ' ')}" for reason, count in labels.dropped.most_common())
     if view.started is not None and view.started.config.labelling.provider == "model":
         reasons = reasons.replace("unknown", "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY")
-    return f"labelled {labelled} of {users}, {labels.dropped.total()} dropped" + (f" ({reasons})" if reasons else "")
-
-
-def task_type_of(view: RunView) -> str:
-    """Return the run's task type."""
-    return view.started.config.kind if view.started else DEFAULT_TASK_TYPE
-
-
-def noun_of(view: RunView) -> str:
-    """Return the noun for the run's examples: images or examples."""
-    return noun_for_examples(task_type_of(view))
+    line = f"labelled {labelled} of {number_of(view.users, 'users')}, {labels.dropped.total()} dropped"
+    return f"{line} ({reasons})" if reasons else line
 
 
 def _rejection_line(data: UpdateRejected, view: RunView) -> str | None:
@@ -262,138 +228,70 @@ def _rejection_line(data: UpdateRejected, view: RunView) -> str | None:
 
 def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
     """Return a line with the accuracy of a round's model on the users' own examples, or ``None`` if it is unknown."""
-    own = view.own_accuracy
-    if (accuracy := own.get(round_number)) is None:
+    accuracies = view.own_accuracy
+    if (accuracy := accuracies.get(round_number)) is None:
         return None
-    gain = f" ({ACCURACY.change(accuracy - own[0])})" if round_number and 0 in own else ""
+    gain = f" ({ACCURACY.change(accuracy - accuracies[0])})" if round_number and 0 in accuracies else ""
     model = f"round {round_number}" if round_number else "base model"
     return f"{model}: {ACCURACY.named(accuracy)} on own {noun_of(view)}{gain}"
 
 
 def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
     """Return a real user's score beside its best one alone. The reason for having none is not repeated."""
-    user, start = view.real_users[data.user], f"{f'round {data.round}' if data.round else 'base model'} at {data.user}"
+    user = view.real_users[data.user]
+    model = f"round {data.round}" if data.round else "base model"
     if data.score is None:
         before = user.evaluations.get(data.round - 1)
-        return None if before and before.problem == data.problem else f"{start}: no scores: {user.why_no_scores}"
-    measure, alone = leading_measure(view.criterion, data.score), ""
+        if before and before.problem == data.problem:
+            return None
+        return f"{model} at {data.user}: no scores: {user.why_no_scores}"
+    measure = leading_measure(view.criterion, data.score)
+    line = f"{model} at {data.user}: {measure.named(measure.of(data.score))}"
     if best := user.best_alone(measure):
-        alone = f", alone{' at best' * measure.is_criterion} {measure.text(measure.of(user.alone[best]))}"
-    return f"{start}: {measure.named(measure.of(data.score))}{alone}"
+        label = "alone at best" if measure.is_criterion else "alone"
+        line += f", {label} {measure.text(measure.of(user.alone[best]))}"
+    return line
 
 
 def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
+    """Return a model's main score and its gain over the base model, its other scores, and the figures of its round."""
     metric = data.updated.metric
     before, after = metric.of(data.base), metric.of(data.updated)
-    things = noun_of(view) + (f" of {number_of(len(data.users), 'sites')}" if data.users else "")
-    further = f", {criterion_text(criterion, data.updated)}" if (criterion := further_of(view, data.updated)) else ""
+    examples = f"held-out {noun_of(view)}"
+    if data.users:
+        examples += f" of {number_of(len(data.users), 'sites')}"
+    criterion = further_of(view, data.updated)
+    further = f", {criterion_text(criterion, data.updated)}" if criterion else ""
     if data.round == 0:
-        return f"base model: {metric.named(before)} on {data.images} held-out {things}{further}"
-    round_, gain = view.rounds[data.round], ""
-    if before is not None and after is not None and (not data.users or data.users == view.scored[0].users):
-        gain = f" ({metric.change(after - before)})"
-    rejected = f", {round_.rejections} rejected" if round_.rejections else ""
-    # Leave out the labelling, for which the plan of the first round waits.
-    seconds = seconds_between(round_.planned_at, round_.published_at) if data.round == 1 else round_.seconds
-    took = f", {seconds:.1f} s" if seconds is not None else ""
+        return f"base model: {metric.named(before)} on {data.images} {examples}{further}"
+
+    line = f"round {data.round}: {metric.named(after)} on {examples}"
+    is_comparable = not data.users or data.users == view.scored[0].users
+    if is_comparable and before is not None and after is not None:
+        line += f" ({metric.change(after - before)})"
+    line += further
+    shown = {metric.name, criterion.name} if criterion else {metric.name}
     others = {**data.updated.side_measures(), LOSS: LOSS.of(data.updated)}
-    shown = {metric.name, *([criterion.name] if criterion else [])}
-    known = {measure: value for measure, value in others.items() if value is not None}
-    sides = "".join(f"{measure.named(value)}, " for measure, value in known.items() if measure.name not in shown)
-    spent = "" if round_.privacy is None or round_.privacy.epsilon is None else f", ε {round_.privacy.epsilon:g}"
-    negative = round_.rules.published.negative_variances if round_.rules.published else 0
-    kept = (
-        f"; {number_of(negative, 'variances')} of batch norms became negative, and did not change" if negative else ""
-    )
-    is_removal = view.visitors is not None and data.round in view.visitors.choice.taken_out
-    updates = "no new updates" if is_removal else f"{round_.counted} of {round_.users} updates"
-    return (
-        f"round {data.round}: {metric.named(after)} on held-out {things}{gain}{further}, {sides}"
-        f"{updates}{rejected}{spent}{took}{kept}"
-    )
+    for measure, value in others.items():
+        if value is not None and measure.name not in shown:
+            line += f", {measure.named(value)}"
+    return f"{line}, {_round_figures(view.rounds[data.round], view)}"
 
 
-def newest_round(view: RunView) -> RoundView | None:
-    """Return the round with the highest number, or ``None`` before the first."""
-    return view.rounds[max(view.rounds)] if view.rounds else None
-
-
-def progress_line(view: RunView, now: datetime) -> str:
-    """Return a line such as "round 2: 38 of 100 updates, 8.7 s a user, about 9 min to go; run: about 30 min"."""
-    round_, left = newest_round(view), time_left(view, now)
-    if round_ is None or left.round is None or view.real_users:
-        return waiting_line(view)
-    run = "" if left.run is None or left.run == left.round else f"; run: {about(left.run)}"
-    have = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
-    each = fmean(task.predict_s + task.train_s for task in round_.tasks.values() if task.counts)
-    pace = f"{each:.1f} s a user, " if view.has.user_figures else ""
-    return f"{have}, {pace}{about(left.round)} to go{run}"
-
-
-def waiting_line(view: RunView) -> str:
-    """Return a line about the event that the run is waiting for."""
-    round_ = newest_round(view)
-    if view.started is None:
-        return "waiting for its first event"
-    if (round_ is None or round_.phase == "asked") and view.unlabelled_users > 0:
-        return f"labelling: {len(view.labelled)} of {number_of(view.users, 'users')}"
-    if lines := awaited_helpers(view):
-        return "; ".join(lines.values())
-    if round_ is None:
-        return f"waiting for its first round; start it with: fedbus round start {view.run}"
-    if lines := awaited_users(view):
-        return first_of(list(lines.values()), SHOWN_USERS, "; ")
-    match round_.phase:
-        case "asked":
-            return f"waiting for the plan of round {round_.number}"
-        case "open" if view.visitors and round_.counted < round_.users:
-            return f"round {round_.number}: waiting for visitors: {round_.counted} of {round_.users}"
-        case "open" if not (round_.counted or view.real_users):
-            return _first_tasks_line(view, round_)
-        case "open" if (missing := round_.quorum - round_.counted) > 0:
-            return f"waiting for {number_of(missing, 'more updates')} of round {round_.number}"
-        case "open":
-            return f"round {round_.number} has reached its quorum and is closing"
-        case "closed":
-            return f"waiting for the model of round {round_.number}"
-        case "failed" if not (round_.rules.failed and view.has.survives(round_.rules.failed.code)):
-            return f"round {round_.number} failed; waiting for the run to end"
-        case _ if round_.number < view.rounds_planned and not (
-            round_.phase == "published" and view.started.config.has_stop_rule
-        ):
-            return f"waiting for round {round_.number + 1}"
-        case "published" if view.has.evaluations:
-            return f"waiting for the evaluation of round {round_.number}"
-        case _:
-            return "waiting for its end"
-
-
-def awaited_users(view: RunView) -> dict[str, str]:
-    """Return a line for each real user that an open run waits for, by its name."""
-    return {
-        name: f"waiting for {name}: {view.real_users[name].problem or what}"
-        for name, what in view.awaited_users.items()
-    }
-
-
-def awaited_helpers(view: RunView) -> dict[str, str]:
-    """Return a line for each helper that an open run waits for, by its name."""
-    if view.finished is not None:
-        return {}
-    for round_ in view.rounds.values():
-        if names := round_.awaited_helpers:
-            return {name: f"round {round_.number} waits for the answer of the helper {name}" for name in names}
-    return {name: f"waiting for the helper {name} to join" for name in view.absent_helpers}
-
-
-def _first_tasks_line(view: RunView, round_: RoundView) -> str:
-    """Return a line about a round without updates: how many examples its clients have predicted and trained on."""
-    progress = [client.progress for client in view.clients.values() if client.progress is not None]
-    if not progress:
-        return f"round {round_.number}: waiting for a device"
-    examples = sum(round_.tasks[each.user].assigned_images for each in progress if each.user in round_.tasks)
-    seen = f"{sum(each.images_seen for each in progress)} of {examples} {noun_of(view)} predicted"
-    trained = sum(each.trained_images for each in progress)
-    clients = f"{number_of(len(progress), 'clients')} {'works' if len(progress) == 1 else 'work'}"
-    counts = f"; {seen}{f', {trained} trained' if trained else ''}" if view.has.user_figures else ""
-    return f"round {round_.number}: {clients} on the first tasks{counts}"
+def _round_figures(round_: RoundView, view: RunView) -> str:
+    """Return a text such as "9 of 10 updates, 1 rejected, ε 2.5, 3.1 s"."""
+    is_removal = view.visitors is not None and round_.number in view.visitors.choice.taken_out
+    text = "no new updates" if is_removal else f"{round_.counted} of {round_.users} updates"
+    if round_.rejections:
+        text += f", {round_.rejections} rejected"
+    if round_.privacy is not None and round_.privacy.epsilon is not None:
+        text += f", ε {round_.privacy.epsilon:g}"
+    # Leave out the labelling, for which the plan of the first round waits.
+    seconds = seconds_between(round_.planned_at, round_.published_at) if round_.number == 1 else round_.seconds
+    if seconds is not None:
+        text += f", {seconds:.1f} s"
+    published = round_.rules.published
+    if published and published.negative_variances:
+        variances = number_of(published.negative_variances, "variances")
+        text += f"; {variances} of batch norms became negative, and did not change"
+    return text

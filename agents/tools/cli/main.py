@@ -35,7 +35,7 @@ COMMANDS = {
     },
     "Results": {
         "report": "fedbus.agents.tools.cli.report:report",
-        "users": "fedbus.agents.tools.cli.report:users",
+        "users": "fedbus.agents.tools.cli.user_accuracy:users",
         "plot": "fedbus.agents.tools.cli.plot:plot",
         "export": "fedbus.agents.tools.cli.export:export",
         "record": "fedbus.agents.tools.cli.record:record",
@@ -99,8 +99,8 @@ OVERVIEW = {
 RUN_COMMANDS = {
     "start": "fedbus.agents.tools.cli.runs:run_start",
     "list": "fedbus.agents.tools.cli.run_list:run_list",
-    "show": "fedbus.agents.tools.cli.run_list:run_show",
-    "cancel": "fedbus.agents.tools.cli.run_list:run_cancel",
+    "show": "fedbus.agents.tools.cli.run_show:run_show",
+    "cancel": "fedbus.agents.tools.cli.run_cancel:run_cancel",
     "delete": "fedbus.agents.tools.cli.deletion:run_delete",
 }
 

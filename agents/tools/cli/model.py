@@ -12,14 +12,9 @@ from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
 from fedbus.agents.runtime.run_control.run_lookup import BEST
-from fedbus.agents.tools.analysis.model_export import (
-    ExportFormat,
-    check_folder,
-    describe_best,
-    fetched_model,
-    possible_formats,
-    write_model,
-)
+from fedbus.agents.tools.analysis.model_description import describe_best
+from fedbus.agents.tools.analysis.model_export import check_folder, possible_formats, write_model
+from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.run_source import ModelRound, RunOrRecording, opened_run, round_choice
@@ -61,9 +56,9 @@ async def export(
         opened_run(run, command="model") as source,
         fetched_model(source.bus, source.started, choice, artifacts=(*bases, *all_pretrained())) as model,
     ):
-        if choice is None and model.has_visitors:
+        if choice is None and model.run_shares_model:
             errors.print(f"{run}: exporting {name_of(model.round)}, which pages get", soft_wrap=True)
-        if choice is None and model.round == 0 and not model.has_visitors:
+        if choice is None and model.round == 0 and not model.run_shares_model:
             errors.print(f"{run} has not produced a model yet; exporting its base model", soft_wrap=True)
         elif choice is None and model.warning:
             errors.print(model.warning, soft_wrap=True)

@@ -12,8 +12,8 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
+from fedbus.agents.core.views.round_profile import Profile, newest_complete, profile_of
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.steps import Profile, newest_complete, profile_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console

@@ -23,7 +23,9 @@ async def reload_on_change(system: System) -> None:
     """Restart agents and rebuild the dashboard after changes of their sources, until cancelled."""
     folders = [PACKAGES / name for name in PYTHON_FOLDERS]
     sources = DASHBOARD_FOLDER / "src"
-    async for changes in awatch(*folders, *([sources] if sources.is_dir() else [])):
+    if sources.is_dir():
+        folders.append(sources)
+    async for changes in awatch(*folders):
         changed = [Path(path) for _, path in changes]
         roles = agents_to_restart(changed)
         # Agents are otherwise forked from a process that has imported the old sources.
@@ -49,8 +51,8 @@ def agents_to_restart(changed: Iterable[Path]) -> list[str]:
         parts = path.relative_to(PACKAGES).parts
         if parts[:2] in (("agents", "tools"), ("agents", "client"), ("agents", "helper")):
             continue
-        own = Path(parts[1]).stem if parts[0] == "agents" and len(parts) > 1 else ""
-        names |= {own} if own in AGENTS else set(AGENTS)
+        package = Path(parts[1]).stem if parts[0] == "agents" and len(parts) > 1 else ""
+        names |= {package} if package in AGENTS else set(AGENTS)
     return sorted(names)
 
 

@@ -8,44 +8,29 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Literal
 
 import typer
-from rich import box
-from rich.table import Table
 
 from fedbus.agents.core.schemas.attacks import AttackSpec
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.strategies.registry import STRATEGIES_VARIABLE
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.metric import metric_of
-from fedbus.agents.tools.analysis.replay import ROLES, replay_run
-from fedbus.agents.tools.analysis.replay.outcome import recorded_start
+from fedbus.agents.core.views.wording import wording_of
+from fedbus.agents.tools.analysis.replay import ROLES, Replay, Role, replay_run
+from fedbus.agents.tools.analysis.replay.recorded import first_start, recorded_start
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.agents.tools.analysis.result_table import as_csv
-from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
+from fedbus.agents.tools.analysis.what_if import OtherAggregation
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import given_settings, option_of
-from fedbus.agents.tools.cli.progress_bar import progress_bar
+from fedbus.agents.tools.cli.replay_what_if import EACH, print_what_if
 from fedbus.agents.tools.cli.run_source import KEPT_FROM, NO_UPDATES, recording_path
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.bus.recording.lines import FORMAT
 
 SHOWN_DIFFERENCES = 50
-SHOWN_USERS = 10
-"""How many of the most helpful and of the most harmful users are printed. The CSV file has all."""
-EACH = "each"
-"""Value of ``--without`` that leaves out one user after the other."""
-NOTE = (
-    "Each round starts from its recorded model, because clients trained its updates from that one. To train further "
-    "rounds with other settings, use fedbus fork."
-)
 
 
 def replay(
@@ -103,12 +88,10 @@ def replay(
 
     With another strategy, or without some users, show instead what the model of each round would have been.
     """
-    roles = [role for role in ROLES if role in (agent or ROLES)]
-    # This variable lists the modules and classes that a recording may import as its strategy.
-    os.environ[STRATEGIES_VARIABLE] = ",".join(
-        [*filter(None, [os.environ.get(STRATEGIES_VARIABLE)]), *(strategy or ())]
-    )
-    if unknown := set(agent or ()) - set(ROLES):
+    requested = agent or ROLES
+    roles = [role for role in ROLES if role in requested]
+    _allow_strategies(strategy or ())
+    if unknown := set(requested) - set(ROLES):
         raise typer.BadParameter(f"{', '.join(sorted(unknown))} is not one of {', '.join(ROLES)}")
     if number is not None and EACH not in (without or ()):
         raise typer.BadParameter(f"--round needs --without {EACH}")
@@ -116,7 +99,9 @@ def replay(
         raise typer.BadParameter(
             f"{str(file)!r} does not exist; to replay a run, record it first: fedbus record RUN -o FILE.jsonl.gz"
         )
-    recording = load_recording(recording_path(str(file)) or file if file.is_dir() else file)
+    if file.is_dir():
+        file = recording_path(str(file)) or file
+    recording = load_recording(file)
     others = other_strategies(recording, strategy or ())
     if len(others) > 1:
         raise typer.BadParameter(f"choose one --strategy, not {' and '.join(others)}")
@@ -130,11 +115,24 @@ def replay(
         if attack is not None:
             forged = "none" if attack == "none" else AttackSpec.model_validate(attack)
         other = OtherAggregation(others[0] if others else None, settings, clip_to_median, forged, tuple(without or ()))
-        _print_what_if(recording, other, number=number, out=out)
+        print_what_if(recording, other, number=number, out=out)
         return
     if out is not None:
         raise typer.BadParameter("--out is for the table of --strategy, --without and similar options")
-    held_out, why_no_held_out = None, None
+    _print_replay(recording, roles, are_chosen=bool(agent))
+
+
+def _allow_strategies(names: Sequence[str]) -> None:
+    """Add to the modules and classes that a recording may import as its strategy."""
+    if allowed := os.environ.get(STRATEGIES_VARIABLE):
+        names = [allowed, *names]
+    os.environ[STRATEGIES_VARIABLE] = ",".join(names)
+
+
+def _print_replay(recording: RecordingContent, roles: Sequence[Role], *, are_chosen: bool) -> None:
+    """Replay these agents, and print the result. Unless they ``are_chosen``, a run without helpers lists none."""
+    held_out = None
+    why_no_held_out = None
     with contextlib.ExitStack() as opened:
         if "evaluator" in roles:
             try:
@@ -148,30 +146,42 @@ def replay(
     console.print(f"{recording.run}: {len(recording.events)} events")
     if recording.format < FORMAT:
         console.print(f"recorded in format {recording.format}; its events were converted to format {FORMAT}")
-    has = contents_of(started := recorded_start(recording.events))
+    started = recorded_start(recording.events)
+    has = contents_of(started)
     for role in roles:
         if role == "labeller" and not has.labels:
             continue
-        if role == "helper" and not outcome.privacy and not agent:
+        if role == "helper" and not outcome.privacy and not are_chosen:
             continue
         count = sum(difference.role == role for difference in outcome.differences)
         console.print(f"{role:<11}{outcome.checked[role]:>6} replayed, {count or 'none'} differ")
+    note = _note_on_scores(started, why_no_held_out, has_examples=held_out is not None)
+    if note and "evaluator" in roles:
+        console.print(note, soft_wrap=True)
+    _print_verdict(outcome, roles, has_updates=has_updates)
+
+
+def _note_on_scores(started: RunStarted, why_no_held_out: str | None, *, has_examples: bool) -> str:
+    """Return how the scores were checked if the models could not be evaluated again, or else ""."""
     if why_no_held_out is not None:
-        console.print(
-            f"The models were not evaluated again; only their scores were checked against the recorded details: "
-            f"{why_no_held_out}",
-            soft_wrap=True,
+        return (
+            "The models were not evaluated again; only their scores were checked against the recorded details: "
+            f"{why_no_held_out}"
         )
-    elif "evaluator" in roles and started.config.sites:
-        console.print("The scores were computed from the sites' sums. Only a site can check its sums.", soft_wrap=True)
-    elif "evaluator" in roles and started.config.code_digest:
-        console.print("The models were not evaluated again, because the run has own code.", soft_wrap=True)
-    elif "evaluator" in roles and started.config.has_held_out and held_out is None:
-        console.print(
+    if note := wording_of(started).replayed_scores:
+        return note
+    if started.config.code_digest:
+        return "The models were not evaluated again, because the run has own code."
+    if started.config.has_held_out and not has_examples:
+        return (
             "The scores were checked against the recorded details. To evaluate the models again, record the run with "
-            "--include all.",
-            soft_wrap=True,
+            "--include all."
         )
+    return ""
+
+
+def _print_verdict(outcome: Replay, roles: Sequence[Role], *, has_updates: bool) -> None:
+    """Print the digests of the replayed models, and whether all is identical. Exit with 1 if it is not."""
     for number, digest in sorted(outcome.models.items()):
         console.print(f"round {number:>3}  {digest}", soft_wrap=True)
     for difference in outcome.differences[:SHOWN_DIFFERENCES]:
@@ -195,103 +205,7 @@ def other_strategies(recording: RecordingContent, names: Sequence[str]) -> list[
     If the run used a class of its operator, the names of the class and of its module are left out. They only allow the
     recording to import it.
     """
-    started = next(
-        (stored.event.data for stored in recording.events if isinstance(stored.event.data, RunStarted)), None
-    )
+    started = first_start(recording.events)
     recorded = started.config.strategy if started else ""
     allowed = (recorded, recorded.partition(":")[0]) if ":" in recorded else ()
     return [name for name in names if name not in allowed]
-
-
-def _print_what_if(
-    recording: RecordingContent, other: OtherAggregation, *, number: int | None, out: Path | None
-) -> None:
-    """Print how another aggregation changes the models of a recording, and write the table to a CSV file.
-
-    Args:
-        other: the aggregation. If it is without ``each``, the influence of each user on one round is printed.
-        number: that round. Default: the last one.
-        out: the CSV file. Default: none.
-    """
-    if out is not None:
-        check_output(out, "round,")
-    what_if = WhatIf(recording)
-    metric = metric_of(what_if.started.config.kind)
-    left_out = sorted(set(other.without) - {EACH})
-    if EACH in other.without:
-        with progress_bar("users") as progress:
-            users = what_if.by_user(number, replace(other, without=left_out), progress)
-        table, content = _users_table(users, metric), what_if.table(users, Influence)
-    else:
-        with progress_bar("rounds") as progress:
-            rounds = what_if.by_round(other, progress)
-        table, content = _rounds_table(rounds, metric), what_if.table(rounds, OtherRound)
-    console.print(f"{recording.run}: {_described(what_if, other)}", soft_wrap=True)
-    console.print(table)
-    if what_if.first_round > 1:
-        console.print(KEPT_FROM.format(what_if.first_round), soft_wrap=True)
-    console.print(NOTE, soft_wrap=True)
-    if out is not None:
-        out.parent.mkdir(parents=True, exist_ok=True)
-        write_atomically(out, as_csv(content).encode())
-        console.print(str(out), soft_wrap=True)
-
-
-def _described(what_if: WhatIf, other: OtherAggregation) -> str:
-    """Describe the aggregation, such as "median instead of fedavg, without user-003"."""
-    config, recorded = what_if.start_of(replace(other, without=())).config, what_if.started.config
-    parts = [
-        config.strategy if config.strategy == recorded.strategy else f"{config.strategy} instead of {recorded.strategy}"
-    ]
-    parts += [f"{name}={value}" for name, value in other.settings.items()]
-    if other.clip_to_median is not None:
-        parts.append(
-            f"clipped to {other.clip_to_median:g} times the median norm" if other.clip_to_median else "unclipped"
-        )
-    if other.attack is not None:
-        parts.append("no attack" if other.attack == "none" else f"attack {other.attack.kind}")
-    if left_out := sorted(set(other.without) - {EACH}):
-        parts.append(f"without {', '.join(left_out)}")
-    if EACH in other.without:
-        parts.append("influence of each user's update")
-    return ", ".join(parts)
-
-
-def _rounds_table(rounds: Sequence[OtherRound], metric: Measure) -> Table:
-    table = _table("round", f"recorded {metric.name}", "instead", "change", "recorded loss", "instead", "updates")
-    for row in rounds:
-        table.add_row(
-            str(row.round),
-            metric.text(row.recorded_accuracy),
-            metric.text(row.accuracy),
-            metric.change(row.accuracy - row.recorded_accuracy),
-            f"{row.recorded_loss:.3f}",
-            f"{row.loss:.3f}",
-            str(row.updates),
-        )
-    return table
-
-
-def _users_table(users: Sequence[Influence], metric: Measure) -> Table:
-    table = _table("user", f"{metric.name} without", "effect of the update", "loss without", "effect of the update")
-    most = 2 * SHOWN_USERS
-    shown = users if len(users) <= most else [*users[:SHOWN_USERS], *users[-SHOWN_USERS:]]
-    for index, row in enumerate(shown):
-        table.add_row(
-            row.user,
-            metric.text(row.accuracy),
-            metric.change(row.accuracy_change),
-            f"{row.loss:.4f}",
-            f"{row.loss_change:+.4f}",
-            end_section=len(users) > most and index + 1 == SHOWN_USERS,
-        )
-    left_out = f"; {number_of(len(users) - most, 'users')} between them are not shown" if len(users) > most else ""
-    table.caption = f"round {users[0].round}, the most helpful update first{left_out}" if users else ""
-    return table
-
-
-def _table(*headings: str) -> Table:
-    table = Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
-    for index, heading in enumerate(headings):
-        table.add_column(heading, justify="right" if index else "left", no_wrap=index == 0)
-    return table

@@ -1,4 +1,4 @@
-"""Open the run that a command names, on the bus or in a recording, and read the choice of one of its rounds."""
+"""Resolve the arguments with which commands name a run and a round. The run is on the bus, or in a recording."""
 
 from __future__ import annotations
 
@@ -54,7 +54,8 @@ def recording_path(run: str) -> Path | None:
     path = Path(run)
     if is_recording_name(path):
         return path
-    found = [file for file in path.iterdir() if is_recording_name(file)] if path.is_dir() else []
+    files = path.iterdir() if path.is_dir() else ()
+    found = [file for file in files if is_recording_name(file)]
     if path / RECORDING in found:
         return path / RECORDING
     if len(found) == 1:

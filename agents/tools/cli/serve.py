@@ -29,7 +29,7 @@ from fedbus.agents.tools.cli.bus_commands import warn_of_restore
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Store, Threads
-from fedbus.agents.tools.cli.stall_diagnosis import report_stalled_runs
+from fedbus.agents.tools.cli.stall_monitor import report_stalled_runs
 from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import check_clients

@@ -10,7 +10,7 @@ import typer
 
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.real_users import WITHHELD, SiteState
-from fedbus.agents.runtime.run_control.site_lookup import site_states, with_invited
+from fedbus.agents.runtime.run_control.site_lookup import invited_names, site_states
 from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL
@@ -62,7 +62,7 @@ async def schema(
     async with reached("cli") as bus:
         states = [each for each in await site_states(bus) if each.state != "revoked"]
         if sites:
-            sites = (await with_invited(bus, {"sites": sites}))["sites"]
+            sites = list(await invited_names(bus, sites))
             states = [each for each in states if each.site in sites]
         offering = [each for each in states if each.withheld != "declined"]
         summaries = {each.site: await bus.objects.get(each.summary) for each in offering if each.summary}

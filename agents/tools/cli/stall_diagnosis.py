@@ -1,42 +1,39 @@
 """Find out why a run does not advance: a missing agent, helper or client, a full disk, late labels or no round.
 
-``StallDiagnosis`` examines one run, and ``report_stalled_runs`` all open runs of ``fedbus up``.
+Each agent sends *heartbeats*, which also tell how many clients are connected. ``StallDiagnosis`` compares them with
+what the run's *view*, its state after all events so far, is waiting for. The result is lines for the operator, each
+with a command if one helps. ``fedbus watch`` and the commands that start runs print them.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.rounds.plan import learning_rate_of, quorum_of
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.events import Heartbeat, HelperJoined, Progress, RoundPlanned, RunFinished, RunStarted
+from fedbus.agents.core.schemas.events import Heartbeat, Progress
 from fedbus.agents.core.schemas.protection import OWN_HELPER
-from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, STORAGE, delays_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, edge_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, site_states
+from fedbus.agents.tools.cli.absent_sites import absent_users
 from fedbus.agents.tools.cli.console import print_notice
-from fedbus.agents.tools.cli.event_lines import awaited_helpers
+from fedbus.agents.tools.cli.waiting_lines import awaited_helpers
 from fedbus.agents.tools.system import AGENTS
-from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import stored_events
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import EDGE, GATEWAY
-from fedbus.bus.schemas.subjects import events_of, events_of_type
+from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.stream.live_reader import LiveReader
 
 QUIET_S = 3 * HEARTBEAT_S
@@ -65,12 +62,6 @@ NO_WILLING_CLIENT_LINE = (
     "start a run with --protect, or another client: fedbus client --native 1"
 )
 FREE_SPACE = "the run goes on once there is free space (restart your own nats-server then, if you use one)"
-OPEN_RUNS_POLL_S = 1.0
-"""Seconds between two checks whether the runs advance."""
-MAX_RUNS = 10
-"""Maximum number of open runs to diagnose, because each diagnosis reads all events of its run. The oldest runs are left
-out."""
-log = logging.getLogger(__name__)
 
 
 def awaited(view: RunView) -> tuple[str, ...]:
@@ -85,7 +76,8 @@ def awaited(view: RunView) -> tuple[str, ...]:
         return labeller
     match view.rounds[max(view.rounds)].phase:
         case "asked":
-            return (*labeller, "dispatcher", *(["evaluator"] if _waits_for_scores(view, max(view.rounds) - 1) else []))
+            evaluator = ("evaluator",) if _waits_for_scores(view, max(view.rounds) - 1) else ()
+            return (*labeller, "dispatcher", *evaluator)
         case "open":
             return ("gateway", "aggregator")
         case "closed":
@@ -128,17 +120,17 @@ class Heartbeats:
     def present(self) -> list[Heartbeat]:
         """Return the newest heartbeat of each process that still sends them."""
         since = time.monotonic() - QUIET_S
-        return [beat for beat, at in self._newest.values() if at >= since]
+        return [beat for beat, arrived in self._newest.values() if arrived >= since]
 
     def has_seen(self, role: str) -> bool:
         """Return whether an agent of this role has ever sent a heartbeat."""
-        return any(known == role for known, _ in self._newest)
+        return any(seen_role == role for seen_role, _ in self._newest)
 
     def clients(self) -> int | None:
         """Return how many clients are connected to the gateways, or ``None`` if that is unknown."""
         counts = [beat.state.get(CLIENTS) for beat in self.present() if beat.role == GATEWAY]
-        known = [count for count in counts if isinstance(count, int)]
-        return sum(known) if counts and len(known) == len(counts) else None
+        numbers = [count for count in counts if isinstance(count, int)]
+        return sum(numbers) if counts and len(numbers) == len(counts) else None
 
     def count(self, key: str) -> int:
         """Return the sum of a number in the heartbeats of the gateways, such as ``OUTDATED``."""
@@ -164,41 +156,11 @@ def delays_of(beats: Iterable[Heartbeat], run: str | None = None) -> list[str]:
     """
     # Older labellers do not name the run. Their reasons have an empty name and may concern any run.
     delays = {(name, reason) for beat in beats for name, reason in delays_in(beat.state).items()}
-    return [
-        f"{f'{name}: ' if name and run is None else ''}labelling does not advance: {reason}"
-        for name, reason in sorted(delays)
-        if run is None or name in (run, "")
-    ]
-
-
-async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
-    """Return why awaited sites cannot answer, and how to go on. A connected site without a problem is only slow."""
-    if view.started is None or not view.awaited_users:
-        return []
-    states, absent = {each.site: each.state for each in await site_states(bus)}, {}
-    for name in view.awaited_users:
-        state, joined = states.get(name, "revoked"), view.real_users[name].joined
-        if state == "revoked":
-            absent[name] = f"{PROBLEMS[state]}; for a new one: fedbus site invite {name}"
-        elif joined and joined.problem in ("undecided", "declined"):
-            away = f", and {PROBLEMS[state]}" if state == "away" else ""
-            absent[name] = f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
-        elif joined and joined.problem:
-            absent[name] = f"{joined.reason}; its own log says what to correct"
-        elif state == "away":
-            way = f"it must run fedbus site join; if it has lost its token: fedbus site invite {name}"
-            absent[name] = f"{PROBLEMS[state]}; {way}"
-    lines = [f"waiting for {name}: {why}" for name, why in absent.items()]
-    others, quorum = [name for name in view.real_users if name not in absent], view.started.config.quorum
-    if lines and len(others) >= quorum_of(quorum.fraction, view.users):
-        lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
-    elif lines and others:
-        again = f"fedbus run start --from {view.run} --sites {','.join(others)} --start-round"
-        config, done = view.started.config, sum(each.published_at is not None for each in view.rounds.values())
-        if 0 < done < (config.planned_rounds or 0):
-            # A new run would begin again with the first, higher rate.
-            again += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
-        lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
+    lines = []
+    for name, reason in sorted(delays):
+        if run is None or name in (run, ""):
+            prefix = f"{name}: " if name and run is None else ""
+            lines.append(f"{prefix}labelling does not advance: {reason}")
     return lines
 
 
@@ -253,7 +215,8 @@ class StallDiagnosis:
         now = self._bus.statistics()
         seen = (self.view.sequence if sequence is None else sequence, now.losses)
         if seen != self._seen or not now.connected:
-            self._seen, self._moved_at = seen, time.monotonic()
+            self._seen = seen
+            self._moved_at = time.monotonic()
         return time.monotonic() - self._moved_at
 
     async def missing(self) -> list[str]:
@@ -263,14 +226,12 @@ class StallDiagnosis:
             return problems
         if _waits_for_its_first_round(self.view):
             return [f"no round was started; start the first: fedbus round start {self.view.run}"]
-        roles = dict.fromkeys((*awaited(self.view), *[GATEWAY] * bool(self.view.awaited_users)))
+        roles = list(awaited(self.view))
+        if self.view.awaited_users and GATEWAY not in roles:
+            roles.append(GATEWAY)
         missing = [role for role in roles if not self.present(role)]
-        if missing and self._logs is not None:
-            return [self._restarting(role, self._logs) for role in missing]
-        if missing and not any(self.present(role) for role in AGENTS):
-            return [f"no agent is running; start each in its own terminal: fedbus agent {' | '.join(AGENTS)}"]
         if missing:
-            return [f"no {role} is running to {WORK[role]}; start one: fedbus agent {role}" for role in missing]
+            return self._agent_lines(missing)
         helpers = [f"{line}; {_how_to_start(name)}" for name, line in awaited_helpers(self.view).items()]
         if "labeller" in roles:
             edges = [
@@ -280,16 +241,27 @@ class StallDiagnosis:
             return [*edges, *self.heartbeats.delays(self.view.run), *helpers]
         if helpers or not self.view.has.labels:
             return [*helpers, *await absent_users(self._bus, self.view)]
+        return self._client_lines() if GATEWAY in roles else []
+
+    def _agent_lines(self, missing: Sequence[str]) -> list[str]:
+        """Return what to do about these roles, of which no agent is running."""
+        if self._logs is not None:
+            return [self._restarting(role, self._logs) for role in missing]
+        if not any(self.present(role) for role in AGENTS):
+            return [f"no agent is running; start each in its own terminal: fedbus agent {' | '.join(AGENTS)}"]
+        return [f"no {role} is running to {WORK[role]}; start one: fedbus agent {role}" for role in missing]
+
+    def _client_lines(self) -> list[str]:
+        """Return a line if no client is connected, or if none takes the run's tasks."""
         # Clients may be connected to the gateway of an edge site. ``heartbeats.clients`` does not count them.
-        if "gateway" in roles and not self.present(EDGE) and self.heartbeats.clients() == 0:
+        if not self.present(EDGE) and self.heartbeats.clients() == 0:
             if outdated := self.heartbeats.count(OUTDATED):
-                refused = (
-                    f"{number_of(outdated, 'clients')} with an outdated version {'was' if outdated == 1 else 'were'}"
-                )
-                return [f"{self._no_client} ({refused} refused: upgrade fedbus there)"]
+                verb = "was" if outdated == 1 else "were"
+                refused = f"{number_of(outdated, 'clients')} with an outdated version {verb} refused"
+                return [f"{self._no_client} ({refused}: upgrade fedbus there)"]
             return [self._no_client]
         left_out = self.heartbeats.count(f"{LEFT_OUT} {self.view.run}")
-        if "gateway" in roles and left_out and left_out == self.heartbeats.clients():
+        if left_out and left_out == self.heartbeats.clients():
             return [NO_MASKING_CLIENT_LINE if self.view.has.helpers else NO_WILLING_CLIENT_LINE]
         return []
 
@@ -303,6 +275,7 @@ class StallDiagnosis:
         signs = (False, False)
         while True:
             await asyncio.sleep(POLL_S)
+            # Report at once when a delay of labelling or a storage problem begins or ends.
             signs_before = signs
             signs = (bool(self.heartbeats.delays(self.view.run)), bool(self.heartbeats.storage_problems()))
             if self.quiet_s() < QUIET_S:
@@ -328,13 +301,14 @@ class StallDiagnosis:
                 print_notice(line)
 
     def _has_started(self) -> bool:
+        """Return whether there is a sign that everything which the run needs first is at work."""
         view = self.view
         if view.started is None:
             return False
         if view.real_users:
             has_joined = not any(user.problem for user in view.real_users.values()) and not view.absent_helpers
             return has_joined or view.finished is not None
-        if view.visitors:
+        if view.has.places:
             return view.finished is not None or any(round_.tasks for round_ in view.rounds.values())
         if not view.rounds:
             return bool(view.labelled) or self.present("labeller") > 0
@@ -384,87 +358,3 @@ async def lacks_client(bus: Bus, run: str) -> bool:
             await asyncio.sleep(POLL_S)
         diagnosis.view = RunView.of(await events_so_far(bus, run))
         return NO_CLIENT in await diagnosis.missing()
-
-
-class _StalledRuns:
-    """Find out why open runs do not advance. ``diagnosis`` counts the progress of every run."""
-
-    def __init__(self, bus: Bus, diagnosis: StallDiagnosis) -> None:
-        self._bus, self._diagnosis = bus, diagnosis
-        self._shown_delays: list[str] = []
-        self._update_delays_at = 0.0
-        self._open: dict[str, None] = {}
-
-    async def follow(self) -> None:
-        """Keep the list of open runs up to date, until cancelled."""
-        async with self._bus.follow([events_of_type(event.TYPE) for event in (RunStarted, RunFinished)]) as items:
-            async for item in items:
-                if isinstance(item, Stored) and isinstance(data := item.event.data, RunStarted | RunFinished):
-                    if isinstance(data, RunStarted):
-                        self._open[data.run] = None
-                    else:
-                        self._open.pop(data.run, None)
-
-    async def report_stalls(self, report: Callable[[str], None]) -> None:
-        """Report delayed labelling at once, and other reasons after some seconds without activity, until cancelled.
-
-        Activity is any event on the bus, or progress of a client. A reason is reported again only after it has
-        disappeared.
-        """
-        missing: list[str] = []
-        examine_at, reported = 0.0, set[str]()
-        while True:
-            await asyncio.sleep(OPEN_RUNS_POLL_S)
-            if not self._open or self._diagnosis.quiet_s(await self._bus.last_sequence()) < QUIET_S:
-                missing, examine_at = [], 0.0
-            elif time.monotonic() >= examine_at:
-                missing = [line for run in list(self._open)[-MAX_RUNS:] for line in await self._missing(run)]
-                examine_at = time.monotonic() + REPORT_S
-            lines = [*self._delays(), *missing]
-            for line in lines:
-                if line not in reported:
-                    # The output of `fedbus up` can be a file on the disk that is full.
-                    with contextlib.suppress(OSError):
-                        report(line)
-            reported = set(lines)
-
-    def _delays(self) -> list[str]:
-        """Return why labelling is delayed.
-
-        The texts may contain a countdown, so they are renewed only every ``REPORT_S`` seconds.
-        """
-        delays, now = self._diagnosis.heartbeats.delays(), time.monotonic()
-        if not delays or not self._shown_delays or now >= self._update_delays_at:
-            self._shown_delays, self._update_delays_at = delays, now + REPORT_S
-        return self._shown_delays
-
-    async def _missing(self, run: str) -> list[str]:
-        view = RunView.of(await events_so_far(self._bus, run, RunStarted, HelperJoined))
-        # A run with visitors is quiet most of the time, and can have very many rounds. The newest one suffices.
-        plan = await self._bus.newest(events_of_type(RoundPlanned.TYPE, run)) if view.visitors else None
-        view = view if plan else RunView(run)
-        async for stored in stored_events(self._bus, events_of(run), after=plan.sequence - 1 if plan else 0):
-            view.fold(stored)
-        if not awaited(view):
-            # The run is finished, or its operator has not started the first round.
-            return []
-        self._diagnosis.view = view
-        # Leave out delayed labelling, which is reported separately.
-        delays = self._diagnosis.heartbeats.delays(run)
-        return [f"{run}: {line}" for line in await self._diagnosis.missing() if line not in delays]
-
-
-async def report_stalled_runs(settings: BusSettings, no_client: str, logs: Path, report: Callable[[str], None]) -> None:
-    """Report why open runs do not advance, until cancelled. After a ``FedbusError``, log it and connect again."""
-    while True:
-        try:
-            async with (
-                Bus.connect(settings, name="up") as bus,
-                stall_diagnosis(bus, RunView(""), no_client, logs) as diagnosis,
-            ):
-                stalled = _StalledRuns(bus, diagnosis)
-                async with background(stalled.follow()):
-                    await stalled.report_stalls(report)
-        except FedbusError as error:
-            log.warning("cannot check the open runs: %s", error.message)
-            await asyncio.sleep(REPORT_S)

@@ -44,7 +44,8 @@ class StartedClients:
     def failing(self) -> dict[str, str]:
         """Return the native clients that cannot join the gateway now, each with the reason in its log."""
         names = (f"native-{number}" for number in range(1, self._mix.native + 1))
-        return {name: reason for name in names if (reason := self._reason(self._logs / f"{name}.log"))}
+        reasons = {name: self._reason(self._logs / f"{name}.log") for name in names}
+        return {name: reason for name, reason in reasons.items() if reason}
 
     def _reason(self, log: Path) -> str:
         with contextlib.suppress(OSError), log.open("rb") as file:
@@ -60,7 +61,8 @@ class StartedClients:
         reported: set[str] = set()
         while True:
             await asyncio.sleep(LOG_POLL_S)
-            failing, now = self.failing(), time.monotonic()
+            failing = self.failing()
+            now = time.monotonic()
             since = {name: since.get(name, now) for name in failing}
             if not failing:
                 reported.clear()

@@ -1,6 +1,9 @@
 """Add the options that name a token to commands: ``--token-file``, and ``--gateway`` and ``--token`` of researchers.
 
-The functions of the commands do not get these as arguments. This module loads fast, because every command needs it.
+A *researcher* runs commands from another machine, through the gateway and with a token instead of a broker's login.
+
+``command_groups.py`` calls ``added_options`` when it builds a command, and ``applied_options`` when it runs one. So the
+functions of the commands do not get these as arguments. This module loads fast, because every command needs it.
 """
 
 from __future__ import annotations

@@ -21,14 +21,16 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.report import read_details
+from fedbus.agents.tools.cli.absent_sites import absent_users
 from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
 from fedbus.agents.tools.cli.console import console, print_notice, print_warnings
-from fedbus.agents.tools.cli.event_lines import detailed_line, log_line, progress_line
+from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.report import print_rare_classes
 from fedbus.agents.tools.cli.shared_options import RunArgument
-from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, QUIET_S, absent_users, stall_diagnosis
+from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, QUIET_S, stall_diagnosis
 from fedbus.agents.tools.cli.terminal_layout import keep_drawing
 from fedbus.agents.tools.cli.token_options import for_researchers
+from fedbus.agents.tools.cli.waiting_lines import progress_line
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
@@ -106,7 +108,8 @@ async def follow_to_the_end(
     If it finished earlier, all its events are shown: the last evaluation can follow the end of a cancelled run.
     ``StallDiagnosis`` explains ``no_client`` and ``logs``.
     """
-    run, caught_up = display.view.run, asyncio.Event()
+    run = display.view.run
+    caught_up = asyncio.Event()
     finished: RunFinished | None = None
 
     async def draw() -> None:
@@ -114,11 +117,9 @@ async def follow_to_the_end(
         await caught_up.wait()
         await display.refresh()
 
-    async with (
-        _live_news(bus, display, no_client, logs) if isinstance(bus, Bus) else background(_show_absent(bus, display)),
-        background(draw()),
-        bus.follow(events_of(run)) as items,
-    ):
+    # A researcher connects through the gateway, which passes on neither heartbeats nor progress.
+    news = _live_news(bus, display, no_client, logs) if isinstance(bus, Bus) else background(_show_absent(bus, display))
+    async with news, background(draw()), bus.follow(events_of(run)) as items:
         async for item in items:
             if isinstance(item, CaughtUp):
                 caught_up.set()
@@ -184,8 +185,8 @@ class RunDisplay:
             return
         self._print(stored.time, line)
 
-    def _print(self, at: datetime, line: str) -> None:
-        timed = f"{at.astimezone():%H:%M:%S}  {line}"
+    def _print(self, moment: datetime, line: str) -> None:
+        timed = f"{moment.astimezone():%H:%M:%S}  {line}"
         if self._live is None:
             console.print(timed, soft_wrap=True)
             self._printed_at = time.monotonic()
@@ -210,14 +211,14 @@ class RunDisplay:
         """Redraw a live display until cancelled. Without one, print the progress whenever no line came for a while."""
         if self._live is not None:
             await keep_drawing(self._live, self.picture)
-        said_at = 0.0
+        progress_at = 0.0
         while True:
             await asyncio.sleep(LOG_CHECK_S)
             now = time.monotonic()
-            # A run can wait for visitors for months, so its log says that once.
-            is_said = self.view.has.visitors and said_at > self._news_at
-            if not is_said and now - self._printed_at >= longest_silence(now - self._news_at):
-                said_at = now
+            # A run without a pace can wait for months, so its log says that once.
+            would_repeat = not self.view.has.pace and progress_at > self._news_at
+            if not would_repeat and now - self._printed_at >= longest_silence(now - self._news_at):
+                progress_at = now
                 self._print(datetime.now(UTC), progress_line(self.view, datetime.now(UTC)))
 
     def picture(self, height: int) -> RunPicture:
@@ -244,4 +245,6 @@ def run_display(run: str, *, since: int = 0, stays: bool = True) -> Iterator[Run
             yield display
         finally:
             lines = console.height - 1
-            live.update(display.picture(max(lines, FINAL_LINES) if stays and display.view.finished else lines))
+            if stays and display.view.finished:
+                lines = max(lines, FINAL_LINES)
+            live.update(display.picture(lines))

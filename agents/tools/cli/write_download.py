@@ -1,4 +1,8 @@
-"""Write a file for ``dashboard/downloads.py``, which starts this program and sends it a request as JSON."""
+"""Write a file that somebody downloads from the dashboard: a zipped model, the rounds as CSV, or the report.
+
+``dashboard/downloads.py`` starts this program as a process, and sends it the request as JSON on standard input. A
+failure is one line on standard output, and an exit code.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +13,9 @@ from pathlib import Path
 from zipfile import ZipFile
 
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, ModelUnknownError, RunUnknownError, find_run
-from fedbus.agents.tools.analysis.model_export import fetched_model, write_model
-from fedbus.agents.tools.cli.report import rounds_csv, save_report
+from fedbus.agents.tools.analysis.model_export import write_model
+from fedbus.agents.tools.analysis.run_model import fetched_model
+from fedbus.agents.tools.cli.saved_report import rounds_csv, save_report
 from fedbus.agents.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
@@ -42,5 +47,6 @@ if __name__ == "__main__":
     try:
         asyncio.run(write(BusSettings(**request["broker"]), request["run"], request["round"], Path(request["file"])))
     except FedbusError as error:
-        sys.stdout.write(f"{error.message}{f' ({error.hint})' if error.hint else ''} [{error.code}]\n")
+        hint = f" ({error.hint})" if error.hint else ""
+        sys.stdout.write(f"{error.message}{hint} [{error.code}]\n")
         sys.exit(EXIT_UNKNOWN if isinstance(error, RunUnknownError | ModelUnknownError) else EXIT_REFUSED)

@@ -1,11 +1,14 @@
-"""Follow runs from their first event to their end, and pass each round to an exporter as soon as it is final."""
+"""Feed a run's rounds to an exporter, each as soon as its metrics are final.
+
+``fedbus export`` calls ``export_run`` for one run, or ``export_runs`` for all. An exporter writes to one *target*:
+table files, or an experiment tracker such as MLflow. ``Exporter`` is the interface that each target implements.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import logging
-import re
 import time
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
@@ -13,15 +16,15 @@ from importlib import import_module
 from pathlib import Path
 from typing import Literal, Protocol, get_args
 
-from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
-from fedbus.agents.core.schemas.setting_list import flat
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import end_of, find_run
 from fedbus.agents.runtime.start_position import find_start_position, run_boundaries
-from fedbus.agents.tools.analysis.report.build import RoundReport, note_details
-from fedbus.agents.tools.analysis.report.text import MAX_CLASSES
-from fedbus.agents.tools.analysis.tables import classes_table, round_rows, rounds_table
+from fedbus.agents.tools.analysis.report.build import note_details
+from fedbus.agents.tools.analysis.report.content import RoundReport
+from fedbus.agents.tools.analysis.tables import round_rows
+from fedbus.agents.tools.exports.tracked_values import round_metrics as round_metrics  # MOVED
+from fedbus.agents.tools.exports.tracked_values import settings as settings  # MOVED
 from fedbus.agents.tools.exports.trackers import TrackerUnavailableError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -32,9 +35,6 @@ from fedbus.bus.schemas.subjects import events_of, events_of_type
 ExportTarget = Literal["csv", "mlflow", "otel", "parquet", "tensorboard", "wandb"]
 EXPORT_TARGETS: tuple[ExportTarget, ...] = get_args(ExportTarget)
 """Each is a module of this package with an ``Export`` class."""
-Setting = bool | int | float | str
-SKIPPED_SETTINGS = "training.augmentation"
-"""Group of settings to leave out: the ranges of the random changes to augmented copies."""
 RETRY_S = 5.0
 """Seconds between two calls while a tracker does not answer, and before the first retry of a failed export.
 
@@ -49,7 +49,10 @@ log = logging.getLogger(__name__)
 
 
 class ExportUnknownError(FedbusError):
-    """`fedbus export --to` does not support this target. The hint lists all; [exports](exports.md) explains them."""
+    """`fedbus export --to` does not support this target. The hint lists all.
+
+    [The guide](guides/results.md#export-to-files-and-trackers) explains them.
+    """
 
     code = "export_unknown"
 
@@ -90,76 +93,14 @@ def exporter(target: str, run: str, folder: Path) -> Exporter:
 
 def settled(view: RunView) -> list[RoundReport]:
     """Return the rounds before the first one whose metrics can still change. Round 0 is the base model."""
-    final, last = [], "evaluated" if view.has.evaluations else "published"
+    last_phase = "evaluated" if view.has.evaluations else "published"
+    final = []
     for row in round_rows(view):
-        if row.round and view.finished is None and view.rounds[row.round].phase not in (last, "failed"):
+        may_change = row.round > 0 and view.finished is None
+        if may_change and view.rounds[row.round].phase not in (last_phase, "failed"):
             break
         final.append(row)
     return final
-
-
-def round_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
-    """Return the known metrics of a round by name. The base model has only those of its evaluation.
-
-    In runs that estimate a quantity, the accuracy is called "r2", because R² takes its place. The measures of
-    single classes have names such as "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes. Those of real
-    users are called "accuracy_by_user/lyon" and "accuracy_alone/lyon".
-    """
-    columns, (values,) = rounds_table(view, [row])
-    wanted = (
-        columns.keys() - {"round"} if row.round else {"of_class", *(it.key for it in row.measures())} - {"backdoor"}
-    )
-    cells = zip(columns, values, strict=True)
-    metrics = {name: float(value) for name, value in cells if name in wanted and isinstance(value, int | float)}
-    for user in view.real_users.values():
-        if answer := user.evaluations.get(row.round):
-            for kind, score in (("by_user", answer.score), ("alone", answer.alone)):
-                if score and (value := score.metric.of(score)) is not None:
-                    metrics[f"{score.metric.key}_{kind}/{user.user}"] = value
-    # MLflow rejects a name with @, as in top@5, and one that is not a normalised path.
-    metrics = {re.sub(r"/(?=[./]|$)", "_", name.replace("@", "_at_")): value for name, value in metrics.items()}
-    classes = classes_table(view, [row.round]).rows
-    for at, (_, written, _, *measured) in enumerate(classes if len(classes) <= MAX_CLASSES else ()):
-        # Trackers reject many characters. The number keeps names apart that differ only in these.
-        plain = re.sub(r"[^\w-]+", "_", written)[:100]
-        name = plain if plain == written else f"{plain}.{at}"
-        cells = zip(CLASS_MEASURES, measured, strict=True)
-        metrics |= {f"{measure}_by_class/{name}": value for measure, value in cells if value is not None}
-    return metrics
-
-
-def time_of(row: RoundReport, view: RunView) -> datetime:
-    """Return the time of a round's latest milestone by the broker's clock, so that every export gives the same time."""
-    round_view = view.rounds.get(row.round)
-    at = round_view and (
-        round_view.evaluated_at or round_view.published_at or round_view.ended_at or round_view.started_at
-    )
-    assert view.started_at is not None
-    return at or view.started_at
-
-
-def settings(view: RunView) -> dict[str, Setting]:
-    """Return the run's config with flat names such as ``training.epochs``, without null values and lists.
-
-    The partition and the digests of dataset and artifacts are included, because two runs may differ only in these. So
-    are the helpers of a protected run.
-    """
-    assert view.started is not None
-    started = view.started
-    sources = {"partition": started.partition, "data": started.dataset.sha256, "artifacts": started.artifacts.sha256}
-    if view.has.helpers:
-        sources["protection.helper_names"] = " ".join(view.has.helpers)
-        sources["training.encoding"] = started.config.encoding
-    if view.real_users:
-        sources |= {"sites": " ".join(view.real_users), "images_per_user": None, "labelling": None}
-    if view.has.visitors:
-        sources |= dict.fromkeys(("labelling", *["rounds"] * started.config.is_endless))
-    values = flat(started.config.model_dump(mode="json") | sources)
-    return {
-        name: value
-        for name, value in values
-        if isinstance(value, Setting) and not name.startswith(f"{SKIPPED_SETTINGS}.")
-    }
 
 
 async def export_run(bus: EventBus, run: str, exporter: Exporter, *, live: bool = True) -> RunView:
@@ -175,9 +116,12 @@ async def export_run(bus: EventBus, run: str, exporter: Exporter, *, live: bool 
         RunUnknownError: there is no such run.
         TrackerUnavailableError: the tracker did not answer for ``UNREACHABLE_S`` seconds.
     """
-    if (await find_run(bus, run)).config.is_endless and live and not await end_of(bus, run):
+    started = await find_run(bus, run)
+    if started.config.is_endless and live and not await end_of(bus, run):
         log.warning("%s has no last round, so its export goes on until you stop it", run)
-    view, exported, has_begun = RunView(run), 0, False
+    view = RunView(run)
+    exported = 0
+    has_begun = False
     try:
         async with bus.follow(events_of(run), live=live) as items:
             async for item in items:
@@ -209,7 +153,8 @@ async def export_run(bus: EventBus, run: str, exporter: Exporter, *, live: bool 
 
 async def _retry_while_unreachable(call: Callable[..., None], *arguments: object) -> None:
     """Call a method of an exporter in a thread, and retry for ``UNREACHABLE_S`` while its tracker does not answer."""
-    give_up_at, is_logged = time.monotonic() + UNREACHABLE_S, False
+    give_up_at = time.monotonic() + UNREACHABLE_S
+    is_logged = False
     while True:
         try:
             return await asyncio.to_thread(call, *arguments)
@@ -229,13 +174,14 @@ async def export_runs(bus: Bus, exporter_of: Callable[[str], Exporter]) -> None:
 
     A failed export is retried with the same exporter. It does not delay the exports of other runs.
     """
-    after, since = (await find_start_position(bus)).after, datetime.now(UTC) - RECENT_PERIOD
-    finished = {
-        end.event.data.run async for end in run_boundaries(bus, after=after, types=(RunFinished,)) if end.time < since
-    }
+    after = (await find_start_position(bus)).after
+    recently = datetime.now(UTC) - RECENT_PERIOD
+    ends = run_boundaries(bus, after=after, types=(RunFinished,))
+    finished = {end.event.data.run async for end in ends if end.time < recently}
     async with asyncio.TaskGroup() as group, bus.follow(events_of_type(RunStarted.TYPE), after=after) as items:
         async for item in items:
-            if isinstance(item, Stored) and (run := item.event.data.run) not in finished:
+            if isinstance(item, Stored) and item.event.data.run not in finished:
+                run = item.event.data.run
                 group.create_task(_export_with_retries(bus, run, exporter_of(run)))
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import ClassVar
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report.build import RoundReport
+from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.agents.tools.analysis.tables import TABLES, table_of
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError

@@ -14,14 +14,16 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report.build import RoundReport
-from fedbus.agents.tools.exports.exporter import round_metrics, settings, time_of
+from fedbus.agents.tools.analysis.report.content import RoundReport
+from fedbus.agents.tools.exports.tracked_values import round_metrics, settings, time_of
 from fedbus.agents.tools.exports.trackers import TrackerRefusedError, connect_directly, errors_of
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.logs import without_login
 
 EXTRA = "fedbus[mlflow]"
-EXPERIMENT, TAG = "fedbus", "fedbus.run"
+EXPERIMENT = "fedbus"
+TAG = "fedbus.run"
+"""The tag of an MLflow run that has the name of the fedbus run."""
 STATES = {"completed": "FINISHED", "failed": "FAILED", "cancelled": "KILLED"}
 _opening = threading.Lock()
 """Held while a run is opened. Otherwise, two exports could create the database's tables and the experiment at once."""
@@ -78,9 +80,9 @@ class Export:
         with self._errors():
             for row in rounds:
                 if row.round not in self._logged:
-                    at = _milliseconds(time_of(row, view))
+                    timestamp = _milliseconds(time_of(row, view))
                     metrics = [
-                        self._entities.Metric(name, value, at, row.round)
+                        self._entities.Metric(name, value, timestamp, row.round)
                         for name, value in round_metrics(row, view).items()
                     ]
                     self._api.log_batch(self._id, metrics=metrics)
@@ -117,7 +119,8 @@ class Export:
     def _log_params(self, params: dict[str, str]) -> None:
         """Log parameters in batches of the size that MLflow allows, and cut values that exceed its limit."""
         max_length = self._limits.MAX_PARAM_VAL_LENGTH
-        if too_long := [name for name, value in params.items() if len(value) > max_length]:
+        too_long = [name for name, value in params.items() if len(value) > max_length]
+        if too_long:
             log.warning(
                 "MLflow allows %d characters per parameter; truncated: %s",
                 max_length,
@@ -134,6 +137,6 @@ class Export:
         return errors_of(f"MLflow at {self._shown}", hint, unreachable)
 
 
-def _milliseconds(at: datetime | None) -> int:
-    assert at is not None
-    return round(at.timestamp() * 1000)
+def _milliseconds(time: datetime | None) -> int:
+    assert time is not None
+    return round(time.timestamp() * 1000)

@@ -15,7 +15,7 @@ from typing import Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.spans import Span, spans_of
-from fedbus.agents.tools.analysis.report.build import RoundReport
+from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.exports.trackers import connect_directly
 from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
 from fedbus.bus.errors import FedbusError
@@ -101,5 +101,5 @@ class Export:
         )
 
 
-def _nanoseconds(at: datetime) -> int:
-    return round(at.timestamp() * 1_000_000) * 1_000
+def _nanoseconds(time: datetime) -> int:
+    return round(time.timestamp() * 1_000_000) * 1_000

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report.build import RoundReport
-from fedbus.agents.tools.exports.exporter import round_metrics, settings
+from fedbus.agents.tools.analysis.report.content import RoundReport
+from fedbus.agents.tools.exports.tracked_values import round_metrics, settings
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
 from fedbus.bus.process.installation import import_package
 

@@ -16,19 +16,15 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.retention import first_kept_round
+from fedbus.agents.tools.analysis.replay.dispatching import DispatcherReplay
+from fedbus.agents.tools.analysis.replay.evaluations import EvaluatorReplay, HeldOut
 from fedbus.agents.tools.analysis.replay.helpers import replay_helpers
-from fedbus.agents.tools.analysis.replay.outcome import (
-    ROLES,
-    Difference,
-    Objects,
-    Replay,
-    Role,
-    find_object,
-    recorded_start,
-)
+from fedbus.agents.tools.analysis.replay.labelling import LabellerReplay
+from fedbus.agents.tools.analysis.replay.outcome import ROLES, Difference, Replay, Role
 from fedbus.agents.tools.analysis.replay.pooling import PoolingReplay
-from fedbus.agents.tools.analysis.replay.rounds import LOST_OBJECT_CODES, AggregatorReplay, DispatcherReplay
-from fedbus.agents.tools.analysis.replay.single_events import EvaluatorReplay, GatewayReplay, HeldOut, LabellerReplay
+from fedbus.agents.tools.analysis.replay.recorded import Objects, find_object, recorded_start
+from fedbus.agents.tools.analysis.replay.rounds import LOST_OBJECT_CODES, AggregatorReplay
+from fedbus.agents.tools.analysis.replay.single_events import GatewayReplay
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored

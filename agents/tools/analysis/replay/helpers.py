@@ -1,4 +1,7 @@
-"""Check the helpers of a protected run, and the privacy that the run reports. This needs no key and no object.
+"""Check that a protected run has kept to the privacy that it reports. This needs no key and no object.
+
+In such a run, clients mask their updates, and seal the masks for the *helpers*. Each helper signs a *statement* of the
+run's *terms*, such as the fewest users in a sum. In each round, it checks the seals and sends the noisy sum of masks.
 
 Without the helpers' keys, a replay cannot repeat their answers. It checks their signed statements, and that each sum
 keeps to them. It cannot check that a helper opened the seals or drew its noise honestly.
@@ -26,6 +29,7 @@ from fedbus.agents.core.schemas.events import (
     SealsChecked,
 )
 from fedbus.agents.core.schemas.protection import MASKED
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.tools.analysis.replay.outcome import Replay
 from fedbus.bus.schemas.envelope import Stored
 
@@ -55,8 +59,10 @@ class _HelpersReplay:
 
     def check(self, stored: Stored, outcome: Replay) -> None:
         """Compare an event of a helper, a plan or a model with the earlier events."""
-        data, findings = stored.event.data, list[ComparedValues]()
-        outcome.checked["helper"] += isinstance(data, HelperJoined | SealsChecked | MasksSummed)
+        data = stored.event.data
+        findings: list[ComparedValues] = []
+        is_of_helper = isinstance(data, HelperJoined | SealsChecked | MasksSummed)
+        outcome.checked["helper"] += 1 if is_of_helper else 0
         match data:
             case HelperJoined():
                 findings = self._statement(data)
@@ -78,7 +84,7 @@ class _HelpersReplay:
         """The privacy that follows from the sums so far, and what a replay cannot check."""
         most, terms = max(self._participations.values(), default=0), self._terms
         who = "A user"
-        if self._started.config.visitors:
+        if contents_of(self._started).places:
             # Each place is in one sum. Only a visitor's browser knows how many places it has taken.
             who, most = "A visitor whose browser keeps to the terms", min(len(self._summed), terms.max_participations)
         epsilon = terms.epsilon_after(most)
@@ -98,6 +104,7 @@ class _HelpersReplay:
         return []
 
     def _answer(self, data: SealsChecked | MasksSummed, state: RoundState) -> list[ComparedValues]:
+        """Check that a helper answers in its turn, and that a sum keeps to the terms."""
         if state.answers is None:
             # Helpers of earlier versions also check a round that only takes answers out.
             return []
@@ -120,20 +127,21 @@ class _HelpersReplay:
             self._summed.add(data.round)
             self._participations.update(state.counted.keys())
             most = self._terms.max_participations
-            findings += [
-                (f"the sums with {user} up to round {data.round}", count, f"at most {most}")
-                for user in state.counted
-                if (count := self._participations[user]) > most
-            ]
+            for user in state.counted:
+                count = self._participations[user]
+                if count > most:
+                    findings.append((f"the sums with {user} up to round {data.round}", count, f"at most {most}"))
         return findings
 
     def _privacy(self, data: ModelPublished, state: RoundState) -> list[ComparedValues]:
+        """Check that a model has the sums of all helpers, and reports the noise and the ε that follow from them."""
         if state.answers is None:
             return [(f"the updates of round {data.round}, which takes answers out", data.updates, 0)]
         terms, where = self._terms, f"of round {data.round}"
         missing = ", ".join(name for name in terms.helpers if name not in state.answers.sums)
         findings: list[ComparedValues] = [(f"helpers without a sum for the model {where}", missing or None, None)]
-        if data.privacy is None or state.plan is None or (planned := state.plan.protection) is None:
+        planned = state.plan.protection if state.plan else None
+        if data.privacy is None or planned is None:
             return [*findings, (f"the privacy {where}", None, "that of a protected round")]
         # The run counts tasks, also those whose updates are in no sum. So its ε can be larger, but not smaller.
         most = max([planned.participations, *self._participations.values()])
@@ -143,4 +151,6 @@ class _HelpersReplay:
             "epsilon": terms.epsilon_after(most),
             "delta": terms.delta,
         }
-        return findings + [(f"the {name} {where}", getattr(data.privacy, name), it) for name, it in expected.items()]
+        for name, value in expected.items():
+            findings.append((f"the {name} {where}", getattr(data.privacy, name), value))
+        return findings

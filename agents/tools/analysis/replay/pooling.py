@@ -1,4 +1,9 @@
-"""Replay the evaluations of real users from their sums. That needs no examples, and cannot show that a sum is true."""
+"""Replay the evaluations of a run at sites, for ``fedbus replay`` and ``fedbus verify``.
+
+Each site measures a model on its own held-out examples, and sends *sums*, such as counts of correct predictions. Its
+score follows from its sums, and the evaluator *pools* those of all sites into the round's score. Repeating both steps
+needs no examples, but cannot show that a sum is true.
+"""
 
 from __future__ import annotations
 
@@ -47,10 +52,11 @@ class PoolingReplay:
                 pass
             case ModelEvaluated() | EvaluationFailed():
                 what = f"the pooled scores of round {data.round}"
-                outcome.expect(stored, "evaluator", what, self._as_released(await self._pooled(data.round), data))
+                expected = self._as_released(await self._pooled(data.round), data)
+                outcome.expect(stored, "evaluator", what, expected)
 
     def _as_released(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
-        """Return the evaluation with the recorded criterion, if a released evaluator would have chosen that one.
+        """Return the evaluation with the recorded criterion, if evaluators of earlier releases would have chosen it.
 
         Those evaluators overlooked a loss below zero, and an accuracy in percent. They also pooled no round if the base
         model had no scores.
@@ -66,6 +72,7 @@ class PoolingReplay:
         return expected
 
     async def _answer(self, data: UserEvaluated) -> UserEvaluated | str:
+        """Return a site's answer with the score that its sums give, or why they give none."""
         config, score, examples = self._started.config, None, 0
         if data.user not in config.sites:
             return "nothing: the run has no such user"
@@ -78,18 +85,24 @@ class PoolingReplay:
                 return "nothing: its sums have other classes than the run"
             score, examples = score_of_sums(config, self._classes, sums), sum(part.examples for part in sums.parts)
         self._answers[data.round].setdefault(data.user, data)
-        score = data.score if score and data.score and _agree(score, data.score) else score
+        if score and data.score and _agree(score, data.score):
+            score = data.score
         return data.model_copy(update={"score": score, "examples": examples, "model": self._models.get(data.round, "")})
 
     async def _pooled(self, number: int) -> Pooled:
-        of_base, answers = (list(self._answers[each].values()) for each in (0, number))
+        of_base = list(self._answers[0].values())
+        answers = list(self._answers[number].values())
         if min(len(of_base), len(answers)) < len(self._started.config.sites):
             return "nothing: the answer of a user is missing"
         sums = {data.sums.sha256: await self._objects.get(data.sums) for data in (*of_base, *answers) if data.sums}
         return await pooled_evaluation(MemoryObjects(sums), self._started, self._classes, of_base, answers)
 
 
-def _agree(*scores: Score) -> bool:
+def _agree(replayed: Score, recorded: Score) -> bool:
     """Return whether two scores differ only in their last digits, which depend on the user's version of Python."""
-    new, old = ({**score.measures(), None: score.of_class or 0} for score in scores)
-    return new.keys() == old.keys() and all(math.isclose(new[key], old[key], abs_tol=1e-12) for key in new)
+    new, old = replayed.measures(), recorded.measures()
+    if new.keys() != old.keys():
+        return False
+    pairs = [(new[measure], old[measure]) for measure in new]
+    pairs.append((replayed.of_class or 0, recorded.of_class or 0))
+    return all(math.isclose(first, second, abs_tol=1e-12) for first, second in pairs)

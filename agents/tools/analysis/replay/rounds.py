@@ -1,256 +1,45 @@
-"""Replay the dispatcher and the aggregator: carry out their decisions again, and compare them with the recorded events.
+"""Replay how the aggregator ends each round: repeat its decisions, and compare them with the recorded events.
 
-Each ``check`` also returns the event that the rules give in place of the recorded one. That is the recorded event if
-the replay cannot tell, and None or a reason if the rules give no such event.
+The aggregator rejects updates, extends, closes or fails a round, and makes its model. ``check`` also returns the event
+that the rules give in place of the recorded one. That is the recorded event if the replay cannot tell, and None or a
+reason if the rules give no such event.
 
-``Objects`` is the content of a recording's objects by SHA-256. ``interface.Objects`` is an object store, which a driver
-needs. ``_RecordedObjects`` turns the first into the second.
+In a protected run, *helpers* remove the masks from the sum of the updates. A round fails with ``went_back`` if the
+operator returns to an earlier model, which the dispatcher handles.
 """
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import UTC, datetime
-
-import numpy as np
-from numpy.typing import NDArray
-from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
-from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.state import RoundState, attempt_of, is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
     AGGREGATOR,
-    DISPATCHER,
     MasksSummed,
     ModelPublished,
-    OpenRunsCheckpoint,
     RoundClosed,
     RoundExtended,
     RoundFailed,
     RoundPayload,
     RoundPlanned,
-    RoundStarted,
-    RunFinished,
     RunStarted,
-    TaskAssigned,
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.fits import FitProgress, FitResult
-from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.runtime.driver import Driver, without_waiting
-from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Objects, Replay, find_object
-from fedbus.bus import interface
-from fedbus.bus.errors import FedbusError, ObjectCorruptError
-from fedbus.bus.interface import JSON_TYPE, reference_to
-from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.schemas.envelope import Event, Stored
+from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.tools.analysis.replay.dry_run import DryRun as DryRun  # MOVED
+from fedbus.agents.tools.analysis.replay.dry_run import RecordedStore
+from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Replay
+from fedbus.agents.tools.analysis.replay.recorded import Objects
+from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import Ref
 
 LOST_OBJECT_CODES = ("object_missing", "object_corrupt")
 """Codes of failures caused by missing or damaged objects. The events alone do not explain them."""
 _OF_HELPERS = ("too_few", "helper_missing", "helper_refused")
 """Codes of failures that follow from the answers of helpers, without any object."""
-
-
-class DryRun(Driver):
-    """A driver that only collects its events, and stores nothing.
-
-    Attributes:
-        time: the time of its decisions.
-        events: the events that it would have published.
-        spec: the settings of the tasks of the round that it planned last.
-        result: the result of the fit that it has solved last.
-    """
-
-    def __init__(self, objects: interface.Objects, *, uses_broker: bool = False) -> None:
-        super().__init__(objects, uses_broker=uses_broker)
-        self.time = datetime.min.replace(tzinfo=UTC)
-        self.events: list[Payload] = []
-        self.spec: TaskSpec | None = None
-        self.result: FitResult | None = None
-
-    async def last_event(self, aggregation: RoundAggregation) -> Payload | str | None:
-        """Add a round's updates, and return the aggregator's decision, or the reason why it cannot make one."""
-        self.events = []
-        try:
-            if await self.aggregate(aggregation):
-                return self.events[-1]
-        except FedbusError as error:
-            return error.message
-        return None if aggregation.waits_for is None else aggregation.waits_for.message
-
-    def now(self) -> datetime:
-        """Return ``time``."""
-        return self.time
-
-    async def publish(self, data: Payload, cause: Event | None) -> None:
-        """Append an event to ``events``."""
-        self.events.append(data)
-
-    async def add_updates(self, aggregation: RoundAggregation) -> bool:
-        """Add a round's updates, after a check of the base model's size. A malformed plan could exhaust the memory."""
-        await self.objects.expect(aggregation.required_plan().base_model)
-        return await super().add_updates(aggregation)
-
-    async def store_spec(self, spec: TaskSpec) -> Ref:
-        """Keep the settings in ``spec``, and return the reference that they would have."""
-        self.spec = spec
-        return _reference(memoryview(spec.model_dump_json().encode()), JSON_TYPE)
-
-    async def store_result(self, result: FitResult) -> Ref:
-        """Keep a fit's result in ``result``, and return the reference that it would have."""
-        self.result = result
-        return _reference(memoryview(result.model_dump_json().encode()), JSON_TYPE)
-
-    async def agrees_with(self, recorded: FitProgress | None, made: FitProgress | None) -> bool:
-        """Return whether a fit asks for the same sums as after the model that it has made, or has the same result."""
-        if not (recorded and recorded.result and made and made.result and self.result):
-            return recorded == made
-        try:
-            return (
-                FitResult.model_validate_json(await self.objects.get(recorded.result)).numbers()
-                == self.result.numbers()
-            )
-        except (FedbusError, ValueError):
-            return False
-
-    async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
-        """Return the reference that a model or a server state would have."""
-        return await self._compute(_reference, values.astype("<f4", copy=False).data, media_type)
-
-
-def _reference(data: memoryview, media_type: str) -> Ref:
-    return reference_to(hashlib.sha256(data).hexdigest(), data.nbytes, media_type)
-
-
-class _RecordedObjects(MemoryObjects):
-    """The objects of a recording, with errors that name the recording."""
-
-    def __init__(self, objects: Objects) -> None:
-        super().__init__()
-        self._recorded = objects
-
-    def read(self, ref: Ref) -> bytes:
-        return find_object(self._recorded, ref)
-
-    async def expect(self, ref: Ref) -> None:
-        if (size := len(self.read(ref))) != ref.size:
-            raise ObjectCorruptError(f"model {ref.sha256} has {size} bytes, but {ref.size} according to the plan")
-
-
-class DispatcherReplay:
-    """Repeats the dispatcher's decisions with the recorded events.
-
-    Attributes:
-        state: the dispatcher's state of the run.
-    """
-
-    def __init__(self, started: RunStarted, objects: Objects) -> None:
-        self.state = RunState(started)
-        self._objects = objects
-        self._driver = DryRun(_RecordedObjects(objects))
-        self._tasks: dict[tuple[int, str], TaskAssigned] = {}
-
-    def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
-        """If the dispatcher published this event, repeat its decision from the earlier events."""
-        data = stored.event.data
-        expected: EventOrReason = data
-        if isinstance(data, RoundFailed) and data.code == "went_back":
-            # Check only the request, because the round's model can arrive while the dispatcher decides.
-            following = self.state.rounds.get(data.round + 1)
-            request = following.started if following else None
-            if not (request and (request.base_model or request.without)):
-                expected = "it failed with went_back, but nobody has asked for an earlier model"
-            outcome.expect(stored, "dispatcher", f"the failure of round {data.round}", expected)
-        elif self._is_own(data):
-            expected = self._task(data) if isinstance(data, TaskAssigned) else self._expected(stored, outcome)
-            outcome.expect(stored, "dispatcher", f"the event {data.TYPE}", expected)
-        elif isinstance(data, RunFinished) and data.final_model is not None:
-            expected = data.model_copy(update={"final_model": self.state.newest_model(data.rounds + 1)})
-        # The dispatcher may publish further events before it reads the end of the run, or the failure of a round.
-        if not isinstance(data, RunFinished):
-            self.state.fold(stored)
-        if isinstance(data, RoundPlanned):
-            self._assign()
-        elif isinstance(data, UpdateSubmitted) and self.state.further_places.of_round(data.round):
-            # The round can end before the task of the further place is published.
-            self._assign()
-        return expected
-
-    def _is_own(self, data: Payload) -> bool:
-        """Return whether the dispatcher's rules have to explain an event. Other roles publish some types, too."""
-        match data:
-            case RunFinished(status="failed", final_model=None):
-                # The events show invalid settings, but not a failure of the labeller or damage to the store.
-                self._decide()
-                return bool(self.state.problem)
-            case RunFinished():
-                # An operator can cancel a run at any time.
-                return data.status != "cancelled"
-            case RoundStarted():
-                # An operator can start a round with special settings. The dispatcher starts rounds without settings.
-                # A stop rule delays its requests, so an operator can be faster. The round's plan is still checked.
-                is_plain = data.round > 1 and data == RoundStarted(run=data.run, round=data.round)
-                return is_plain and not self.state.started.config.has_stop_rule
-            case RoundFailed():
-                return data.round not in self.state.rounds or self.state.rounds[data.round].planned is None
-            case _:
-                return DISPATCHER in data.PUBLISHERS and not isinstance(data, OpenRunsCheckpoint)
-
-    def _decide(self) -> list[Payload]:
-        """Return the events of the dispatcher's next action."""
-        self._driver.events = []
-        without_waiting(self._driver.dispatch(self.state))
-        return self._driver.events
-
-    def _assign(self) -> None:
-        self._tasks |= {(task.round, task.user): task for task in self._decide() if isinstance(task, TaskAssigned)}
-
-    def _task(self, data: TaskAssigned) -> TaskAssigned | None:
-        if (data.round, data.user) not in self._tasks:
-            self._assign()
-        return self._tasks.get((data.round, data.user))
-
-    def _expected(self, stored: Stored, outcome: Replay) -> Payload | None:
-        """Return the dispatcher's next event, with the recorded values of what the events do not determine."""
-        data, expected = stored.event.data, next(iter(self._decide()), None)
-        if isinstance(expected, RoundPlanned) and isinstance(data, RoundFailed):
-            # Planning failed because of an object in the store. The events do not show that.
-            return RoundFailed(run=expected.run, round=expected.round, reason=data.reason)
-        if isinstance(expected, RoundPlanned) and isinstance(data, RoundPlanned):
-            self._check_spec(data, stored.sequence, outcome)
-            # The deadline depends on the dispatcher's clock. Older dispatchers set no bound on the values in an update.
-            bound = data.largest_value and expected.largest_value
-            return expected.model_copy(update={"spec": data.spec, "deadline": data.deadline, "largest_value": bound})
-        if isinstance(data, RunFinished) and data.reason and self.state.started.config.sites:
-            return self._end_as_released(data) or expected
-        return expected
-
-    def _end_as_released(self, recorded: RunFinished) -> RunFinished | None:
-        """Return the end of a run at sites if a released dispatcher would have stopped it for the recorded reason."""
-        if recorded.reason != self.state.stop.released_reason:
-            return None
-        final_model = self.state.newest_model(recorded.rounds + 1)
-        return recorded.model_copy(update={"status": "completed", "final_model": final_model})
-
-    def _check_spec(self, plan: RoundPlanned, sequence: int, outcome: Replay) -> None:
-        """Compare the settings of a round's tasks, if the recording has the object to which the plan refers."""
-        body, expected = self._objects.get(plan.spec.sha256), self._driver.spec
-        if body is None or expected is None:
-            return
-        try:
-            spec: TaskSpec | None = TaskSpec.model_validate_json(body)
-        except ValidationError:
-            spec = None
-        if spec is not None:
-            # Do not compare the optimizer. Older dispatchers built its graph from artifacts, which may be missing.
-            expected = expected.model_copy(update={"optimizer": spec.optimizer})
-        outcome.compare(sequence, "dispatcher", f"the spec of round {plan.round}", spec, expected)
 
 
 class AggregatorReplay:
@@ -263,7 +52,7 @@ class AggregatorReplay:
     def __init__(self, started: RunStarted, objects: Objects, *, has_updates: bool = True) -> None:
         self.run = RunAggregation(started)
         self._has_updates = has_updates
-        self._driver = DryRun(_RecordedObjects(objects))
+        self._driver = DryRun(RecordedStore(objects))
         self._events: dict[RoundAggregation, list[Stored]] = {}
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
@@ -275,7 +64,8 @@ class AggregatorReplay:
             expected = self._check_decision(data, stored, outcome)
         for aggregation, event in self.run.deliveries(stored):
             # The gateway has published the other rejections, of uploads that did not become an event.
-            if isinstance(rejected := event.event.data, UpdateRejected) and is_attempt_of_stream(rejected.attempt):
+            rejected = event.event.data
+            if isinstance(rejected, UpdateRejected) and is_attempt_of_stream(rejected.attempt):
                 self._check_rejection(rejected, aggregation, event, outcome)
             self._events.setdefault(aggregation, []).append(event)
             aggregation.fold(event)
@@ -341,11 +131,9 @@ class AggregatorReplay:
             early = f"{failed} before it closed, when a lost object only leads to a rejected update"
             return early if state.closed is None else data
         if data.code in _OF_HELPERS:
-            return (
-                data
-                if data.code == self._failure_of_helpers(aggregation)
-                else f"{failed}, but its answers do not show that"
-            )
+            if data.code == self._failure_of_helpers(aggregation):
+                return data
+            return f"{failed}, but its answers do not show that"
         if not state.counted:
             return f"{failed}, but the strategy has had no update"
         if not self._has_updates or data.round < outcome.first_round:
@@ -363,11 +151,11 @@ class AggregatorReplay:
         if (answers := aggregation.state.answers) is None:
             return None
         deadline = replace(answers, sums={}).deadline
-        late = {
-            data.helper
-            for stored in self._events.get(aggregation, ())
-            if isinstance(data := stored.event.data, MasksSummed) and deadline and stored.time >= deadline
-        }
+        late = set()
+        for stored in self._events.get(aggregation, ()):
+            data = stored.event.data
+            if isinstance(data, MasksSummed) and deadline and stored.time >= deadline:
+                late.add(data.helper)
         in_time = replace(answers, sums={name: total for name, total in answers.sums.items() if name not in late})
         failure = in_time.failure(len(aggregation.state.counted), self._driver.time)
         return failure[0] if failure else None
@@ -375,6 +163,7 @@ class AggregatorReplay:
     def _check_rejection(
         self, data: UpdateRejected, aggregation: RoundAggregation, stored: Stored, outcome: Replay
     ) -> None:
+        """Check that the events, or else the bytes of the update, explain a rejection."""
         expected = next((rejection for rejection in aggregation.refusals() if rejection.attempt == data.attempt), None)
         if expected is None and any(attempt_of(update.sequence) == data.attempt for update in aggregation.wanted()):
             if not self._has_updates or data.round < outcome.first_round:
@@ -389,6 +178,7 @@ class AggregatorReplay:
     def _check_model(
         self, data: ModelPublished, aggregation: RoundAggregation, stored: Stored, outcome: Replay
     ) -> ModelPublished | None:
+        """Compare a model's event with the round's inputs and, if the updates are at hand, aggregate them again."""
         outcome.checked["aggregator"] += 1
 
         def compare(what: str, recorded: object, replayed: object) -> None:

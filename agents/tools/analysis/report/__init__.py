@@ -1,16 +1,16 @@
 """Report on a run: report.json, a report.html that works offline, and a short table for the terminal."""
 
-from fedbus.agents.tools.analysis.report.build import RunReport, build_report, read_details
+from fedbus.agents.tools.analysis.report.build import build_report, read_details
+from fedbus.agents.tools.analysis.report.class_text import baseline_in_words, sides_in_a_line
+from fedbus.agents.tools.analysis.report.content import RunReport
 from fedbus.agents.tools.analysis.report.rare_classes import rare_classes_summary
+from fedbus.agents.tools.analysis.report.rounds_text import summary_table
 from fedbus.agents.tools.analysis.report.text import (
-    baseline_in_words,
     best_in_words,
     cost_in_words,
     means_in_words,
     privacy_in_words,
     results_in_words,
-    sides_in_a_line,
-    summary_table,
 )
 from fedbus.agents.tools.analysis.report.user_text import lowest_users_table, users_caption, users_table
 from fedbus.agents.tools.analysis.report.write import check_report_outputs, recorded_to_view, write_report

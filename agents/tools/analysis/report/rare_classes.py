@@ -8,9 +8,9 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import MEASURES
 from fedbus.agents.core.views.best import name_of
-from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, SHOWN_RARE_CLASSES, rare_classes
+from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, SHOWN_RARE_CLASSES, ClassResults, rare_classes
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report.text import quoted_name, shown_name
+from fedbus.agents.tools.analysis.report.class_text import quoted_name, shown_name
 from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
 
 
@@ -25,37 +25,54 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
     The class of the run's criterion counts as rare. Without any, and for next tokens, of which most are rare, the list
     is empty. ``view`` needs the results by class (``read_details``).
     """
-    newest, best = view.newest_evaluation, view.best
-    if newest is None or best is None or (results := view.by_class.get(newest.round)) is None:
+    newest = view.newest_evaluation
+    best = view.best
+    if newest is None or best is None or newest.round not in view.by_class:
         return []
-    examples, chosen = results.examples, view.criterion.class_name
-    rare = rare_classes(examples) if view.has.named_classes else []
-    shown = list(dict.fromkeys([at for at, name in enumerate(results.names) if name == chosen] + rare))[
-        :SHOWN_RARE_CLASSES
-    ]
+    results = view.by_class[newest.round]
+    of_criterion = [index for index, name in enumerate(results.names) if name == view.criterion.class_name]
+    rare = rare_classes(results.examples) if view.has.named_classes else []
+    shown = list(dict.fromkeys(of_criterion + rare))[:SHOWN_RARE_CLASSES]
     if not shown:
         return []
+    return [_table(view, shown, newest.round, best.round), _caption(results, shown, rare)]
+
+
+def _table(view: RunView, shown: list[int], newest_round: int, best_round: int) -> Table:
+    """Return the measures of the classes with these indices, and the means over all classes, for both rounds."""
+    names, examples, _ = view.by_class[newest_round]
     table = ruled_table(("model", "class", "examples", *CLASS_MEASURES.values()), sides="<<>", pad_edge=False)
-    for number in dict.fromkeys((newest.round, best.round)):
-        if (model := view.by_class.get(number)) is not None:
-            rows = [(shown_name(results.names[at]), examples[at], model.values(at)) for at in shown]
-            rows.append(("mean of all", sum(examples), model.measures.means()))
-            label = name_of(number) + (", best" if number == best.round else "")
-            for at, (name, count, values) in enumerate(rows):
-                table.add_row("" if at else label, name, str(count), *_cells(values))
+    for number in dict.fromkeys((newest_round, best_round)):
+        results = view.by_class.get(number)
+        if results is None:
+            continue
+        model = f"{name_of(number)}, best" if number == best_round else name_of(number)
+        for index in shown:
+            label = model if index == shown[0] else ""
+            table.add_row(label, shown_name(names[index]), str(examples[index]), *_cells(results.values(index)))
+        table.add_row("", "mean of all", str(sum(examples)), *_cells(results.measures.means()))
+    return table
+
+
+def _caption(results: ClassResults, shown: list[int], rare: list[int]) -> str:
+    """Return sentences on what the table leaves out, how uncertain it is, and what a constant guess would reach."""
+    examples = results.examples
     sentences = ["Measured on all held-out examples."]
     if hidden := len(set(rare) - set(shown)):
         sentences.append(f"report.json has {number_of(hidden, 'more classes')} with few examples.")
     fewest = min(shown, key=examples.__getitem__)
-    if 0 < (count := examples[fewest]) < FEW_CLASS_EXAMPLES:
+    count = examples[fewest]
+    if 0 < count < FEW_CLASS_EXAMPLES:
+        on_a_half = ", and about twice that on a half" if count > 1 else ""
         sentences.append(
             f"The figures of {quoted_name(results.names[fewest])} rest on only {number_of(count, 'examples')}: "
-            f"each is {100 / count:.1f} points of recall{', and about twice that on a half' * (count > 1)}."
+            f"each is {100 / count:.1f} points of recall{on_a_half}."
         )
     if rare:
-        largest, occurring = max(range(len(examples)), key=examples.__getitem__), sum(map(bool, examples))
+        largest = max(range(len(examples)), key=examples.__getitem__)
+        occurring = sum(size > 0 for size in examples)
         sentences.append(
             f"A model that always predicts {quoted_name(results.names[largest])} would have an accuracy of "
             f"{examples[largest] / sum(examples):.1%}, a mean recall of {1 / occurring:.1%} and an AUC of 0.500."
         )
-    return [table, " ".join(sentences)]
+    return " ".join(sentences)

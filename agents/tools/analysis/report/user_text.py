@@ -1,4 +1,7 @@
-"""Format the accuracy of a run's users for people: two tables and their caption."""
+"""Format how well a run's model serves its single users, for ``fedbus users`` and ``fedbus report``.
+
+The tables compare the base model with the trained one and, on request, with a model that each user trained *alone*.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,8 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.measures import ACCURACY
-from fedbus.agents.core.views.user_results import MeasuredOn, UserSummary
+from fedbus.agents.core.views.user_results import MeasuredOn
+from fedbus.agents.core.views.user_statistics import UserSummary
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 
 _MEASURED_EXAMPLES: dict[MeasuredOn, str] = {
@@ -43,7 +47,7 @@ def lowest_users_table(summary: UserSummary) -> Table:
 
 def _users_table(summary: UserSummary, *headings: str) -> Table:
     """Return an empty table with these first columns, and those of ``_before_and_after``."""
-    alone = ["alone"] * (summary.alone is not None)
+    alone = [] if summary.alone is None else ["alone"]
     table = ruled_table((*headings, "base", f"round {summary.round}", "points", *alone), pad_edge=False)
     table.columns[0].no_wrap = True
     return table
@@ -56,11 +60,13 @@ def _before_and_after(before: float, after: float, alone: float | None) -> list[
 
 def users_caption(summary: UserSummary) -> str:
     """Return sentences that say what the table counts, and on what the accuracy was measured."""
-    left_out = [f"{number_of(summary.hostile, 'hostile users')} left out"] * (summary.hostile > 0)
-    left_out += [f"{number_of(summary.unmeasured, 'users')} without a result"] * (summary.unmeasured > 0)
-    counts = ", ".join([f"{summary.better} improved", f"{summary.worse} got worse", *left_out])
+    counts = [f"{summary.better} improved", f"{summary.worse} got worse"]
+    if summary.hostile:
+        counts.append(f"{number_of(summary.hostile, 'hostile users')} left out")
+    if summary.unmeasured:
+        counts.append(f"{number_of(summary.unmeasured, 'users')} without a result")
     sentences = [
-        f"{number_of(summary.users, 'users')}: {counts}.",
+        f"{number_of(summary.users, 'users')}: {', '.join(counts)}.",
         f"Measured on {_MEASURED_EXAMPLES[summary.measured_on]}.",
     ]
     if summary.personal:

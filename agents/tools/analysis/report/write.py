@@ -10,10 +10,10 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.fits import FitProgress
-from fedbus.agents.core.views.user_results import UserSummary
+from fedbus.agents.core.views.user_statistics import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.photos import Photos
-from fedbus.agents.tools.analysis.report.build import RunReport
+from fedbus.agents.tools.analysis.report.content import RunReport
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import check_output
@@ -80,7 +80,8 @@ def write_report(
     """
     check_report_outputs(out_dir)
     out_dir.mkdir(parents=True, exist_ok=True)
-    json_path, html_path = out_dir / "report.json", out_dir / "report.html"
+    json_path = out_dir / "report.json"
+    html_path = out_dir / "report.html"
     json_path.write_text(report.model_dump_json(indent=2) + "\n", encoding="utf-8")
     if not VIEWER.is_file():
         return [json_path]

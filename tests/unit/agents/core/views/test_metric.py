@@ -12,9 +12,9 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report import build_report, summary_table
 from fedbus.agents.tools.analysis.tables import round_rows, table_of
 from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.run_list import ListedRun, best_model_text, update_summaries
+from fedbus.agents.tools.cli.listed_runs import ListedRun, best_model_text, update_summaries
 from fedbus.agents.tools.cli.watch_view import RunPicture
-from fedbus.agents.tools.exports.exporter import round_metrics
+from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.results import report_of
 from tests.builders import RUN, START, config, planned, run_started

@@ -6,8 +6,8 @@ import re
 from xml.etree import ElementTree
 
 from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
-from fedbus.agents.tools.analysis.report.build import Confusion
-from fedbus.agents.tools.analysis.report.text import MAX_CLASSES
+from fedbus.agents.tools.analysis.report.class_text import MAX_CLASSES
+from fedbus.agents.tools.analysis.report.content import Confusion
 
 
 def texts(svg: str) -> list[str]:

@@ -14,14 +14,8 @@ import yaml
 from PIL import Image
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.analysis.model_export import (
-    DEFAULT_FORMS,
-    INFERENCE,
-    ExportFormat,
-    RunModel,
-    possible_formats,
-    write_model,
-)
+from fedbus.agents.tools.analysis.model_export import DEFAULT_FORMS, INFERENCE, possible_formats, write_model
+from fedbus.agents.tools.analysis.run_model import ExportFormat, RunModel
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.inference import InferenceModel
 from fedbus.artifacts.exported.pretrained import write_card

@@ -10,7 +10,8 @@ from safetensors.numpy import load_file
 
 import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.tools.analysis.model_export import ExportFormat, check_model_outputs, fetched_model, write_model
+from fedbus.agents.tools.analysis.model_export import check_model_outputs, write_model
+from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset

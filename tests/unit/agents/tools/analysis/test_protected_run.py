@@ -11,8 +11,8 @@ from fedbus.agents.core.views.privacy import NOTES, privacy_of
 from fedbus.agents.core.views.spans import spans_of
 from fedbus.agents.tools.analysis.report import build_report, privacy_in_words, summary_table
 from fedbus.agents.tools.analysis.tables import TABLES, round_rows, table_of
-from fedbus.agents.tools.cli.event_lines import waiting_line
-from fedbus.agents.tools.exports.exporter import round_metrics
+from fedbus.agents.tools.cli.waiting_lines import waiting_line
+from fedbus.agents.tools.exports.tracked_values import round_metrics
 from tests.builders import ANY_REF, RUN
 from tests.unit.agents.tools.cli.test_watch_view import drawn
 from tests.vectors.run_views import join, masked_round, promises, protected, protected_start

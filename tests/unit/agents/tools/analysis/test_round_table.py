@@ -2,7 +2,7 @@
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.tables import round_rows, table_of
-from fedbus.agents.tools.exports.exporter import round_metrics
+from fedbus.agents.tools.exports.tracked_values import round_metrics
 
 
 def test_a_round_has_the_accuracy_of_its_base_model_on_the_users_own_examples(recorded_run):

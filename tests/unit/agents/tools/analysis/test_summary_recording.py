@@ -14,8 +14,8 @@ from typer.testing import CliRunner
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.runtime.run_control.run_lookup import find_models
-from fedbus.agents.tools.analysis.model_export import fetched_model
 from fedbus.agents.tools.analysis.replay import replay_run
+from fedbus.agents.tools.analysis.run_model import fetched_model
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.analysis.verify import verify_recording
 from fedbus.agents.tools.cli.main import app

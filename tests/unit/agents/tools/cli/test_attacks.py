@@ -8,8 +8,9 @@ import typer
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.cli.event_lines import attack_text, detailed_line, log_line
+from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.options import option_of
+from fedbus.agents.tools.cli.run_phrases import attack_text
 from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.run_options import config_of_options
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.tools.cli.run_list import further_settings
+from fedbus.agents.tools.cli.run_show import further_settings
 
 
 @pytest.mark.parametrize(

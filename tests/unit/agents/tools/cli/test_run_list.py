@@ -6,7 +6,8 @@ from datetime import datetime
 
 import pytest
 
-from fedbus.agents.tools.cli.run_list import examples_per_user, short_date
+from fedbus.agents.tools.cli.run_list import short_date
+from fedbus.agents.tools.cli.run_show import examples_per_user
 from tests.builders import config, run_started
 
 

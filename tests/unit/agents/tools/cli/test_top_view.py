@@ -11,10 +11,11 @@ from rich.cells import cell_len
 
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinished
 from fedbus.agents.core.views.run import RunView
+from fedbus.agents.tools.cli.bus_picture import BusPicture
+from fedbus.agents.tools.cli.bus_view import BusView, bus_json
 from fedbus.agents.tools.cli.console import PlainConsole
-from fedbus.agents.tools.cli.run_list import update_summaries
+from fedbus.agents.tools.cli.listed_runs import update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
-from fedbus.agents.tools.cli.top import BusPicture, BusView, bus_json
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.workers.consumer import Backlog, Measured
 from tests.builders import RUN, START, config, labelled, run_started

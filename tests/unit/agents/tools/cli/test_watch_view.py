@@ -16,8 +16,8 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.pace import time_left
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli.console import PlainConsole
-from fedbus.agents.tools.cli.event_lines import progress_line, waiting_line
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT
+from fedbus.agents.tools.cli.waiting_lines import progress_line, waiting_line
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.bus.recording.files import RecordingContent
 from tests.builders import ANY_REF, RUN, START

@@ -10,8 +10,8 @@ from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.tools.analysis.replay.labelling import LabellerReplay
 from fedbus.agents.tools.analysis.replay.outcome import Replay
-from fedbus.agents.tools.analysis.replay.single_events import LabellerReplay
 from tests.builders import ANY_REF, RUN, Stream, config, ref_of, run_started
 
 TRUTH = b'{"u0": [0, 1, 2, 1]}'

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.tools.analysis.report.build import ClassReport
-from fedbus.agents.tools.analysis.report.text import both_sides, in_points, sides_in_a_line
+from fedbus.agents.tools.analysis.report.class_text import both_sides, in_points, sides_in_a_line
+from fedbus.agents.tools.analysis.report.content import ClassReport
 
 
 def classes_of(**changes: int | None) -> list[ClassReport]:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.tools.analysis.report.build import ClassReport
-from fedbus.agents.tools.analysis.report.text import (
+from fedbus.agents.tools.analysis.report.class_text import (
     MAX_CLASSES,
     baseline_in_words,
     most_frequent,
     quoted_name,
     shown_name,
 )
+from fedbus.agents.tools.analysis.report.content import ClassReport
 from fedbus.data.tokens import BYTES
 
 

@@ -22,9 +22,9 @@ from fedbus.agents.tools.analysis.tables import round_rows, table_of
 from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.evaluate import rare_tables
 from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.run_list import best_model_text
+from fedbus.agents.tools.cli.listed_runs import best_model_text
 from fedbus.agents.tools.cli.watch_view import RunPicture
-from fedbus.agents.tools.exports.exporter import round_metrics
+from fedbus.agents.tools.exports.tracked_values import round_metrics
 from tests.builders import Stream
 from tests.conftest import SMALL_RUN
 from tests.unit.agents.core.learning.test_scores import GREY

@@ -1,0 +1,141 @@
+"""Replay the dispatcher, which starts and plans rounds, assigns their tasks, and ends the run.
+
+``check`` compares a recorded event with what the dispatcher's rules decide after the earlier ones. It also returns the
+event that the rules give in its place. That is the recorded event if the replay cannot tell, and None or a reason if
+the rules give no such event. A round fails with ``went_back`` if the operator returns to an earlier model.
+"""
+
+from __future__ import annotations
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.schemas.events import (
+    DISPATCHER,
+    OpenRunsCheckpoint,
+    RoundFailed,
+    RoundPlanned,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+    TaskAssigned,
+    UpdateSubmitted,
+)
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.tools.analysis.replay.dry_run import DryRun, RecordedStore
+from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Replay
+from fedbus.agents.tools.analysis.replay.recorded import Objects
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
+
+
+class DispatcherReplay:
+    """Repeats the dispatcher's decisions with the recorded events.
+
+    Attributes:
+        state: the dispatcher's state of the run.
+    """
+
+    def __init__(self, started: RunStarted, objects: Objects) -> None:
+        self.state = RunState(started)
+        self._objects = objects
+        self._driver = DryRun(RecordedStore(objects))
+        self._tasks: dict[tuple[int, str], TaskAssigned] = {}
+
+    def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
+        """If the dispatcher published this event, repeat its decision from the earlier events."""
+        data = stored.event.data
+        expected: EventOrReason = data
+        if isinstance(data, RoundFailed) and data.code == "went_back":
+            # Check only the request, because the round's model can arrive while the dispatcher decides.
+            following = self.state.rounds.get(data.round + 1)
+            request = following.started if following else None
+            if not (request and (request.base_model or request.without)):
+                expected = "it failed with went_back, but nobody has asked for an earlier model"
+            outcome.expect(stored, "dispatcher", f"the failure of round {data.round}", expected)
+        elif self._is_own(data):
+            expected = self._task(data) if isinstance(data, TaskAssigned) else self._expected(stored, outcome)
+            outcome.expect(stored, "dispatcher", f"the event {data.TYPE}", expected)
+        elif isinstance(data, RunFinished) and data.final_model is not None:
+            expected = data.model_copy(update={"final_model": self.state.newest_model(data.rounds + 1)})
+        # The dispatcher may publish further events before it reads the end of the run, or the failure of a round.
+        if not isinstance(data, RunFinished):
+            self.state.fold(stored)
+        if isinstance(data, RoundPlanned):
+            self._assign()
+        elif isinstance(data, UpdateSubmitted) and self.state.further_places.of_round(data.round):
+            # The round can end before the task of the further place is published.
+            self._assign()
+        return expected
+
+    def _is_own(self, data: Payload) -> bool:
+        """Return whether the dispatcher's rules have to explain an event. Other roles publish some types, too."""
+        match data:
+            case RunFinished(status="failed", final_model=None):
+                # The events show invalid settings, but not a failure of the labeller or damage to the store.
+                self._decide()
+                return bool(self.state.problem)
+            case RunFinished():
+                # An operator can cancel a run at any time.
+                return data.status != "cancelled"
+            case RoundStarted():
+                # An operator can start a round with special settings. The dispatcher starts rounds without settings.
+                # A stop rule delays its requests, so an operator can be faster. The round's plan is still checked.
+                is_plain = data.round > 1 and data == RoundStarted(run=data.run, round=data.round)
+                return is_plain and not self.state.started.config.has_stop_rule
+            case RoundFailed():
+                return data.round not in self.state.rounds or self.state.rounds[data.round].planned is None
+            case _:
+                return DISPATCHER in data.PUBLISHERS and not isinstance(data, OpenRunsCheckpoint)
+
+    def _decide(self) -> list[Payload]:
+        """Return the events of the dispatcher's next action."""
+        self._driver.events = []
+        without_waiting(self._driver.dispatch(self.state))
+        return self._driver.events
+
+    def _assign(self) -> None:
+        """Keep the tasks that the dispatcher would assign now, to compare later events with them."""
+        self._tasks |= {(task.round, task.user): task for task in self._decide() if isinstance(task, TaskAssigned)}
+
+    def _task(self, data: TaskAssigned) -> TaskAssigned | None:
+        if (data.round, data.user) not in self._tasks:
+            self._assign()
+        return self._tasks.get((data.round, data.user))
+
+    def _expected(self, stored: Stored, outcome: Replay) -> Payload | None:
+        """Return the dispatcher's next event, with the recorded values of what the events do not determine."""
+        data, expected = stored.event.data, next(iter(self._decide()), None)
+        if isinstance(expected, RoundPlanned) and isinstance(data, RoundFailed):
+            # Planning failed because of an object in the store. The events do not show that.
+            return RoundFailed(run=expected.run, round=expected.round, reason=data.reason)
+        if isinstance(expected, RoundPlanned) and isinstance(data, RoundPlanned):
+            self._check_spec(data, stored.sequence, outcome)
+            # The deadline depends on the dispatcher's clock. Older dispatchers set no bound on the values in an update.
+            bound = expected.largest_value if data.largest_value else data.largest_value
+            return expected.model_copy(update={"spec": data.spec, "deadline": data.deadline, "largest_value": bound})
+        if isinstance(data, RunFinished) and data.reason and self.state.started.config.sites:
+            return self._end_as_released(data) or expected
+        return expected
+
+    def _end_as_released(self, recorded: RunFinished) -> RunFinished | None:
+        """Return the end of a run at sites if an earlier release would have stopped it for the recorded reason."""
+        if recorded.reason != self.state.stop.released_reason:
+            return None
+        final_model = self.state.newest_model(recorded.rounds + 1)
+        return recorded.model_copy(update={"status": "completed", "final_model": final_model})
+
+    def _check_spec(self, plan: RoundPlanned, sequence: int, outcome: Replay) -> None:
+        """Compare the settings of a round's tasks, if the recording has the object to which the plan refers."""
+        body, expected = self._objects.get(plan.spec.sha256), self._driver.spec
+        if body is None or expected is None:
+            return
+        try:
+            spec: TaskSpec | None = TaskSpec.model_validate_json(body)
+        except ValidationError:
+            spec = None
+        if spec is not None:
+            # Do not compare the optimizer. Older dispatchers built its graph from artifacts, which may be missing.
+            expected = expected.model_copy(update={"optimizer": spec.optimizer})
+        outcome.compare(sequence, "dispatcher", f"the spec of round {plan.round}", spec, expected)

@@ -1,0 +1,113 @@
+"""Carry out the decisions of dispatcher and aggregator without any effect, for replays and ``fedbus verify``.
+
+The rules of rounds only decide, and a *driver* does what they ask for: it stores objects and publishes events. This one
+keeps both in memory. It reads from an object store (``interface.Objects``), which ``RecordedStore`` makes of the bytes
+in a recording (``Objects``).
+"""
+
+from __future__ import annotations
+
+import hashlib
+from datetime import UTC, datetime
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.rounds.aggregation import RoundAggregation
+from fedbus.agents.core.schemas.fits import FitProgress, FitResult
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.driver import Driver
+from fedbus.agents.tools.analysis.replay.recorded import Objects, find_object
+from fedbus.bus import interface
+from fedbus.bus.errors import FedbusError, ObjectCorruptError
+from fedbus.bus.interface import JSON_TYPE, reference_to
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.schemas.envelope import Event
+from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
+
+
+class DryRun(Driver):
+    """A driver that only collects its events, and stores nothing.
+
+    Attributes:
+        time: the time of its decisions.
+        events: the events that it would have published.
+        spec: the settings of the tasks of the round that it planned last.
+        result: the result of the fit that it has solved last.
+    """
+
+    def __init__(self, objects: interface.Objects, *, uses_broker: bool = False) -> None:
+        super().__init__(objects, uses_broker=uses_broker)
+        self.time = datetime.min.replace(tzinfo=UTC)
+        self.events: list[Payload] = []
+        self.spec: TaskSpec | None = None
+        self.result: FitResult | None = None
+
+    async def last_event(self, aggregation: RoundAggregation) -> Payload | str | None:
+        """Add a round's updates, and return the aggregator's decision, or the reason why it cannot make one."""
+        self.events = []
+        try:
+            if await self.aggregate(aggregation):
+                return self.events[-1]
+        except FedbusError as error:
+            return error.message
+        return None if aggregation.waits_for is None else aggregation.waits_for.message
+
+    def now(self) -> datetime:
+        """Return ``time``."""
+        return self.time
+
+    async def publish(self, data: Payload, cause: Event | None) -> None:
+        """Append an event to ``events``."""
+        self.events.append(data)
+
+    async def add_updates(self, aggregation: RoundAggregation) -> bool:
+        """Add a round's updates, after a check of the base model's size. A malformed plan could exhaust the memory."""
+        await self.objects.expect(aggregation.required_plan().base_model)
+        return await super().add_updates(aggregation)
+
+    async def store_spec(self, spec: TaskSpec) -> Ref:
+        """Keep the settings in ``spec``, and return the reference that they would have."""
+        self.spec = spec
+        return _reference(memoryview(spec.model_dump_json().encode()), JSON_TYPE)
+
+    async def store_result(self, result: FitResult) -> Ref:
+        """Keep a fit's result in ``result``, and return the reference that it would have."""
+        self.result = result
+        return _reference(memoryview(result.model_dump_json().encode()), JSON_TYPE)
+
+    async def agrees_with(self, recorded: FitProgress | None, made: FitProgress | None) -> bool:
+        """Return whether a fit asks for the same sums as after the model that it has made, or has the same result."""
+        if not (recorded and recorded.result and made and made.result and self.result):
+            return recorded == made
+        try:
+            result = FitResult.model_validate_json(await self.objects.get(recorded.result))
+            return result.numbers() == self.result.numbers()
+        except (FedbusError, ValueError):
+            return False
+
+    async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
+        """Return the reference that a model or a server state would have."""
+        return await self._compute(_reference, values.astype("<f4", copy=False).data, media_type)
+
+
+def _reference(data: memoryview, media_type: str) -> Ref:
+    return reference_to(hashlib.sha256(data).hexdigest(), data.nbytes, media_type)
+
+
+class RecordedStore(MemoryObjects):
+    """The objects of a recording, with errors that name the recording."""
+
+    def __init__(self, objects: Objects) -> None:
+        super().__init__()
+        self._recorded = objects
+
+    def read(self, ref: Ref) -> bytes:
+        """Return the content of an object, or raise ObjectMissingError."""
+        return find_object(self._recorded, ref)
+
+    async def expect(self, ref: Ref) -> None:
+        """Raise ObjectCorruptError if an object has another size than its reference states."""
+        if (size := len(self.read(ref))) != ref.size:
+            raise ObjectCorruptError(f"model {ref.sha256} has {size} bytes, but {ref.size} according to the plan")

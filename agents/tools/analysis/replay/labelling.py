@@ -1,0 +1,65 @@
+"""Replay the labeller: derive each user's labels again, and compare them with the recorded event."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.labels.errors import LabellingError
+from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_answers, settle
+from fedbus.agents.core.labels.matching import LabelMatcher
+from fedbus.agents.core.labels.sources import SimulatedLabeller
+from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    RunStarted,
+)
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.tools.analysis.replay.outcome import Replay
+from fedbus.agents.tools.analysis.replay.recorded import Objects
+from fedbus.bus.schemas.envelope import Stored
+
+
+class LabellerReplay:
+    """Repeats the labelling with the run's config and data.
+
+    With the provider ``truth``, the labels are computed again from the true labels in the dataset. A recording has
+    neither the answers of the providers ``openai`` (a vision model) and ``recorded`` (a file), nor the true labels of
+    an edge site. In these cases, the answers are reconstructed from the recorded event, and the labels are derived from
+    them again.
+    """
+
+    def __init__(self, started: RunStarted, dataset: RunDataset, objects: Objects) -> None:
+        self._started, self._dataset = started, dataset
+        self._users = {user.user: user for user in dataset.users}
+        self._matcher = LabelMatcher(dataset.classes)
+        self._truth = objects.get(dataset.truth.sha256) if dataset.truth is not None else None
+        self._labeller: SimulatedLabeller | None = None
+
+    def check(self, stored: Stored, outcome: Replay) -> None:
+        """Label the user's examples again, if this event has their labels, and compare the result."""
+        data = stored.event.data
+        if not isinstance(data, ImagesLabelled):
+            return
+        outcome.checked["labeller"] += 1
+        user, what = self._users.get(data.user), f"the labels of {data.user}"
+        if user is None:
+            outcome.differ(stored.sequence, "labeller", what, data, None)
+            return
+        try:
+            labels = self._labels(data)
+        except LabellingError as error:
+            outcome.differ(stored.sequence, "labeller", what, data, error.message)
+            return
+        expected = images_labelled(self._started, user, labels, prompt_version=data.prompt_version, notice=data.notice)
+        for field in ImagesLabelled.model_fields:
+            recorded, replayed = getattr(data, field), getattr(expected, field)
+            outcome.compare(stored.sequence, "labeller", f"{what} ({field})", recorded, replayed)
+
+    def _labels(self, data: ImagesLabelled) -> UserLabels:
+        if self._started.config.labelling.provider != "truth" or self._truth is None or data.shard.edge:
+            return settle(reconstruct_answers(data, self._dataset.classes), self._matcher)
+        if self._labeller is None:
+            self._labeller = SimulatedLabeller(
+                self._truth,
+                classes=len(self._dataset.classes),
+                error_rate=self._started.config.labelling.error_rate,
+                seed=self._started.config.seed,
+            )
+        return self._labeller.label(data.user)

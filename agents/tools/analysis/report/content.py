@@ -1,0 +1,283 @@
+"""Define the content of report.json, which is also the source of the summaries and tables of a run.
+
+``RunReport``, at the end, is the whole document, and ``build.py`` fills it. Fields with ``images`` in their names count
+examples of any type. *Real users* are sites, which keep their examples and score each model themselves. In a
+*protected* run, the updates are masked, so the server has no figures of single users.
+"""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from pydantic import Field
+
+from fedbus.agents.core.learning.scores import ConfusionCounts
+from fedbus.agents.core.schemas.class_sums import HeadCounts
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
+from fedbus.agents.core.schemas.measures import Measure, ModelFigures
+from fedbus.agents.core.schemas.protection import RoundPrivacy
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import Select
+from fedbus.agents.core.views.metric import leading_measure, metric_of
+from fedbus.agents.core.views.privacy import Privacy
+from fedbus.agents.core.views.user_statistics import UserSummary
+from fedbus.agents.core.views.visitors import Pool
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.bus.schemas.values import Frozen, optional
+
+
+class _Numbered(Frozen):
+    """A base class that puts the number of the round before the other fields."""
+
+    round: int
+
+
+class _Figures(ModelFigures):
+    metrics: dict[str, float] = optional({}, "further means that the users' own code reports, by name")
+
+
+class RealUserReport(Frozen):
+    """A user that keeps its examples, such as a site. It measures its scores on its own held-out examples."""
+
+    user: str
+    examples: int | None
+    held_out: int | None
+    base: Score | None
+    round: int | None = Field(description="the newest round that it has scored")
+    together: Score | None = Field(description="score of that round's model")
+    alone_round: int | None = Field(description="its best round alone; the newest if there are only named means")
+    alone: Score | None = Field(description="score of the model that it has trained alone for so many rounds")
+    problem: str = Field(description="why it does not take part")
+    why_no_scores: str = Field(description="why its newest answer has no scores")
+    excused: dict[int, str] = Field(description="why a round went on without it, by round")
+
+
+class VisitorsReport(Frozen):
+    """The unverified figures of a run's visitors."""
+
+    count: int = Field(description="browsers that have sent an update")
+    new_examples: int | None = Field(description="null in a protected run")
+    corrections: int | None = Field(description="new examples that the model got wrong; also null for a quantity")
+    pools: list[Pool] = Field(description="scores on examples that the model had not seen")
+    shared_round: int = Field(description="the round whose model pages get; 0 is the base model")
+    held_back: int | None = Field(default=None, description="the newest round, if it is too much worse for pages")
+    head: HeadCounts | None = Field(default=None, description="with class sums, what the model of the pages rests on")
+
+
+class ClientCounts(Frozen):
+    """Number of clients by kind: those that sent an update, or all that were started if their number is known.
+
+    ``other`` counts clients with an unknown training engine.
+    """
+
+    browser: int = 0
+    native: int = 0
+    other: int = 0
+
+    @property
+    def total(self) -> int:
+        """Number of all clients."""
+        return self.browser + self.native + self.other
+
+
+class RoundReport(_Figures, _Numbered):
+    """One round. Numbers of examples are sums over the accepted updates. Times are in seconds.
+
+    ``mismatched_images`` counts examples whose label differs from the prediction of the model that the round starts
+    from. ``trained_images`` counts an example once for each epoch and augmented copy. ``accuracy`` and ``loss`` are
+    null until the round's model was evaluated. In a protected run, the numbers of examples and ``own_accuracy`` are
+    null. So are ``mismatched_images`` and ``own_accuracy`` in a simulation without predictions.
+    """
+
+    own_accuracy: float | None = Field(
+        default=None,
+        description="accuracy of the round's model on the users' own labelled examples; the clients of the next round "
+        "measure it, so it is null for the last model",
+    )
+    mismatched_images: int | None = 0
+    trained_images: int | None = 0
+    updates_accepted: int = 0
+    updates_missing: int = 0
+    updates_rejected: int = 0
+    left_out: tuple[str, ...] = optional((), "user, client and reason of the first ten rejected updates")
+    seconds: float | None = Field(default=None, description="from round.started to model.published")
+    evaluation_seconds: float | None = Field(default=None, description="from model.published to model.evaluated")
+    megabytes_up: float | None = Field(default=None, description="sent by all users; null until there is a model")
+    megabytes_down: float | None = Field(default=None, description="received by all users")
+    model_sha256: str | None = None
+    failed: str | None = Field(default=None, description="why the round ended without a model")
+    code: str | None = optional(None, "error code of the failure, if it has one (see docs/errors.md)")
+    privacy: RoundPrivacy | None = optional(None, "only in protected runs, once the round has its model")
+    scored_by: tuple[str, ...] = optional((), "the real users whose scores are pooled")
+    new_examples: int | None = optional(None, "examples that visitors report for the first time")
+    corrections: int | None = optional(None, "those of them that the model got wrong")
+    went_back_to: int | None = optional(None, "round of the starting model, if the operator went back")
+
+
+class FinalModel(_Figures):
+    """The newest model of the run, or the base model if no round has a model. With visitors, the one that they get."""
+
+    model_sha256: str
+    is_independent: bool = optional(
+        False, "true in a run with a stop rule: measured on the half of the held-out examples that took no part in it"
+    )
+
+
+class BestModel(_Figures, _Numbered):
+    """The model of the run that is the best by the criterion ``best_by``. Round 0 is the base model."""
+
+    model_sha256: str
+    is_independent: bool = Field(
+        default=False,
+        description="true: the round was selected on one half of the held-out examples, and measured on the other; "
+        "false: both on all of them, so that the scores are usually a little too good",
+    )
+
+
+class LabelsReport(Frozen):
+    """How the users' examples were labelled."""
+
+    provider: str
+    model: str | None
+    error_rate: float = Field(default=0.0, description="share of labels made wrong on purpose, to simulate errors")
+    images: int
+    dropped: dict[str, int] = Field(description="images without a label, by reason")
+    prompt_tokens: int
+    completion_tokens: int
+
+
+class ClassReport(Frozen):
+    """One class of the held-out examples. Values are fractions of 1, or null if the class has no examples.
+
+    ``base`` and ``final`` are the accuracies of the base model and the newest model. The four measures are those of the
+    newest model on all held-out examples.
+    """
+
+    name: str
+    images: int
+    base: float | None
+    final: float | None
+    precision: float | None = None
+    recall: float | None = None
+    f1: float | None = None
+    auc: float | None = None
+    is_rare: bool = optional(False, "true if it has at most a quarter of the examples of the average class")
+
+
+class Confusion(Frozen):
+    """Confusion matrices of the base model and the newest model, as numbers of examples ``[true][predicted]``."""
+
+    base: ConfusionCounts
+    final: ConfusionCounts
+
+
+class TimeReport(Frozen):
+    """Durations of the run's steps in seconds.
+
+    The clients measure ``predict`` and ``train``. These are sums over all accepted updates. ``overhead_share`` is the
+    share of the clients' wall time that is not spent on either. In a protected run, these three are null.
+    """
+
+    labelling: float | None = Field(description="from run.started to the last user's labels")
+    rounds: float = Field(description="from the first round.started to the last model.published")
+    predict: float | None
+    train: float | None
+    evaluation: float = Field(description="from model.published to model.evaluated, over all rounds")
+    overhead_share: float | None
+
+
+class CostReport(Frozen):
+    """What the rounds with a model cost in all. ``agents/core/views/cost.py`` defines what counts."""
+
+    megabytes_up: float = 0.0
+    megabytes_down: float = 0.0
+    seconds: float = Field(default=0.0, description="from round.planned to model.published, over all rounds")
+    is_virtual: bool = Field(default=False, description="true if the seconds are those of simulated devices")
+
+
+class RunReport(Frozen):
+    """Report on a finished or open run.
+
+    Accuracies are fractions of 1, losses are mean cross-entropies in nats, and times are in seconds. ``wall_seconds``
+    is the time from the run's start to its latest event.
+
+    For a quantity, accuracies are R², losses are squared errors in its standard deviations, and results by class are
+    left out. If an earlier version evaluated the run, there is no AUC, and a round has the other means over the classes
+    only if its details were read.
+    """
+
+    run: str
+    status: Literal["running", "completed", "failed", "cancelled"]
+    reason: str = ""
+    warnings: tuple[str, ...] = optional((), "that the model is no better than a guess, and findings of the data")
+    seed: int
+    users: int
+    images_per_user: int | None = Field(description="null for real users")
+    kind: str = DEFAULT_TASK_TYPE
+    select: Select | None = "mismatched"
+    batch_size: int | None = Field(default=None, description="null: a step is one image with its augmented copies")
+    augmentations: int | None = Field(description="null if own code trains, like select and batch_size")
+    held_out_images: int | None = None
+    clients: ClientCounts
+    base: Score | None
+    base_own_accuracy: float | None = Field(
+        default=None, description="accuracy of the base model on the users' own labelled examples"
+    )
+    rounds: tuple[RoundReport, ...]
+    final: FinalModel
+    best_by: str = Field(default=DEFAULT_CRITERION, description="criterion of the best round")
+    best: BestModel | None = Field(default=None, description="null until a model was evaluated")
+    wall_seconds: float
+    labels: LabelsReport | None = None
+    per_class: tuple[ClassReport, ...] = ()
+    confusion: Confusion | None = None
+    user_results: UserSummary | None = optional(None, "accuracy for each user")
+    time: TimeReport
+    cost: CostReport = CostReport()
+    privacy: Privacy | None = optional(None, "only in protected runs")
+    real_users: tuple[RealUserReport, ...] = optional((), "the users who keep their examples, such as sites")
+    base_scored_by: tuple[str, ...] = optional((), "those whose scores of the base model are pooled")
+    visitors: VisitorsReport | None = optional(
+        None, "only in runs with visitors, whose users are the places of a round"
+    )
+
+    @property
+    def metric(self) -> Measure:
+        """The main measure: accuracy or R². With real users, it is their ``leading_measure``."""
+        # The base model has no measures if own code could not evaluate it.
+        scores = (self.base, *(user.together for user in self.real_users))
+        score = next((score for score in filter(None, scores) if score.measures()), None)
+        if score is None or not self.real_users:
+            return metric_of(self.kind)
+        return leading_measure(Criterion.parse(self.best_by), score)
+
+    @property
+    def has_user_figures(self) -> bool:
+        """Whether the updates reported their counts and times."""
+        return self.time.train is not None
+
+    @property
+    def own_by_round(self) -> dict[int, float]:
+        """The accuracy of each model on the users' own examples, by round. The base model counts as round 0."""
+        accuracies = [(0, self.base_own_accuracy), *((row.round, row.own_accuracy) for row in self.rounds)]
+        return {number: accuracy for number, accuracy in accuracies if accuracy is not None}
+
+    @property
+    def held_out_by_round(self) -> dict[int, float]:
+        """The accuracy or R² of each model on the held-out examples, by round."""
+        return self.values_by_round(Criterion())
+
+    def values_by_round(self, criterion: Criterion) -> dict[int, float]:
+        """Return the value of a criterion for each comparable model on all held-out examples, by round."""
+        # Models are comparable if the same users have scored them as the newest one.
+        users = next((row.scored_by for row in reversed(self.rounds) if row.scored_by), self.base_scored_by)
+        values = {}
+        if self.base and self.base_scored_by == users:
+            values[0] = criterion.value(self.base)
+        values |= {row.round: criterion.value(row) for row in self.rounds if row.scored_by == users}
+        return {number: value for number, value in values.items() if value is not None}
+
+    @property
+    def compared(self) -> bool:
+        """Whether a round's model was evaluated and can be compared with the base model."""
+        return any(row.measures() for row in self.rounds)

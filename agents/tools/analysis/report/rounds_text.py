@@ -1,0 +1,147 @@
+"""Format a report's table of rounds, for the terminal (``summary_table``) and for notebooks (``model_rows``).
+
+Each model has its main measure and its loss. A *further* column shows the *criterion* that selects the best round, if
+that is another measure. ``Criterion()`` is the default one: accuracy or R².
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rich.table import Table
+
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.measures import MEASURES, ModelFigures
+from fedbus.agents.core.views.metric import (
+    BEST_MARK,
+    MetricColumns,
+    epsilon_text,
+    further_criterion,
+    metric_of,
+)
+from fedbus.agents.tools.analysis.report.content import RoundReport, RunReport
+from fedbus.agents.tools.analysis.report.real_text import pooled_table
+from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
+
+FURTHER_WIDTH = 12
+"""Width of the column with a further criterion. Its heading breaks into lines."""
+
+
+def summary_table(report: RunReport, *, note: str = "") -> Table:
+    """Return a table with the base model and each round: accuracy, loss, examples, updates and duration.
+
+    ``note`` is added to the caption with the total duration.
+    """
+    title = f"{report.run}: {report.status}"
+    total = f"{duration(report.wall_seconds)} in total"
+    if report.real_users or report.visitors:
+        pooled = pooled_table(report)
+        return ruled_table(pooled.headings, pooled.rows, ">", title=title, title_justify="left", caption=total)
+    table = ruled_table((), title=title, title_justify="left", padding=0)
+    table.add_column("round", no_wrap=True)
+    metric = metric_of(report.kind)
+    has_backdoor = report.base is not None and report.base.backdoor is not None
+    for heading in _metric_columns(report).headings:
+        if metric.is_percentage:
+            # The title breaks before the last words.
+            start = f"{metric.name} on"
+            table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
+        else:
+            table.add_column(heading, justify="right")
+    for heading in _further_headings(report):
+        table.add_column(heading, justify="right", max_width=FURTHER_WIDTH)
+    if has_backdoor:
+        table.add_column("backdoor", justify="right")
+    for heading in (*_last_headings(report), "time"):
+        table.add_column(heading, justify="right")
+    for name, *cells in model_rows(report, duration, with_backdoor=has_backdoor):
+        table.add_row(name.removeprefix("round "), *cells)
+    has_copies = report.batch_size is None and bool(report.augmentations) and report.has_user_figures
+    notes = [total]
+    if has_copies:
+        notes.append("trained includes augmented copies")
+    if note:
+        notes.append(note)
+    table.caption = "; ".join(notes)
+    return table
+
+
+def model_headings(report: RunReport) -> tuple[str, ...]:
+    """Return the headings of ``model_rows``, without those of the name and the duration."""
+    return *_metric_columns(report).headings, *_further_headings(report), *_last_headings(report)
+
+
+def _metric_columns(report: RunReport) -> MetricColumns:
+    return MetricColumns(report.kind, report.has_user_figures)
+
+
+def _last_headings(report: RunReport) -> tuple[str, ...]:
+    return "loss", "ε" if report.privacy else "trained", "updates"
+
+
+def _further(report: RunReport) -> Criterion | None:
+    """Return the criterion that gets a column besides the accuracy and the loss, if any."""
+    return further_criterion(
+        Criterion.parse(report.best_by), report.kind, report.final.accuracy or 0, report.final.recall
+    )
+
+
+def _further_headings(report: RunReport) -> list[str]:
+    """Return the heading of the column that ``model_rows`` has after the accuracy, if it has one."""
+    further = _further(report)
+    return [further.name] if further else []
+
+
+def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_backdoor: bool = False) -> list[list[str]]:
+    """Return a row for the base model and for each round: its name, its scores, examples, updates and duration.
+
+    A protected run has the ε so far in place of the examples.
+    """
+    metric = metric_of(report.kind)
+    own_accuracy = report.own_by_round
+    further = _further(report)
+    best_by = Criterion.parse(report.best_by)
+    best_round = report.best.round if report.best and report.compared else None
+
+    def cell(criterion: Criterion, number: int, model: ModelFigures) -> str:
+        text = criterion.metric(metric).text(criterion.value(model), NONE)
+        is_best = criterion == best_by and number == best_round
+        return BEST_MARK + text if is_best else text
+
+    def scores(number: int, model: ModelFigures) -> list[str]:
+        held_out = cell(Criterion(), number, model)
+        cells = list(_metric_columns(report).cells(own_accuracy.get(number), held_out, model.mean_absolute_error))
+        if further:
+            cells.append(cell(further, number, model))
+        if with_backdoor:
+            cells.append(MEASURES["backdoor"].text(model.backdoor, NONE))
+        return [*cells, cell(Criterion("loss"), number, model)]
+
+    rows = []
+    if report.base:
+        rows.append(["base", *scores(0, report.base), NONE, NONE, NONE])
+    for row in report.rounds:
+        time = NONE if row.seconds is None else time_text(row.seconds)
+        rows.append([f"round {row.round}", *scores(row.round, row), *_effort_cells(row), time])
+    return rows
+
+
+def _effort_cells(row: RoundReport) -> tuple[str, str]:
+    """Return a round's trained examples or its ε, and how many of the expected updates it has accepted."""
+    expected = row.updates_accepted + row.updates_missing + row.updates_rejected
+    updates = f"{row.updates_accepted}/{expected}"
+    trained = NONE if row.trained_images is None else str(row.trained_images)
+    if row.seconds is not None and not expected:
+        # The simulation kept no events of users.
+        trained = updates = NONE
+    if row.privacy:
+        return epsilon_text(row.privacy.epsilon), updates
+    return trained, updates
+
+
+def duration(seconds: float) -> str:
+    """Format a duration: in seconds, or from ten minutes in hours and minutes, which simulated runs can take."""
+    if seconds < 600:
+        return f"{seconds:.1f} s"
+    hours, minutes = divmod(round(seconds / 60), 60)
+    return f"{hours} h {minutes} min" if hours else f"{minutes} min"

@@ -1,0 +1,62 @@
+"""Explain why the sites for which a run is waiting do not answer, with the commands that help.
+
+A site is an institution that trains on its own data, as one *real user* of the run. It needs a valid token and a
+connection, and its owner may have to approve the run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedbus.agents.core.rounds.plan import learning_rate_of, quorum_of
+from fedbus.agents.core.schemas.real_users import PROBLEMS
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, site_states
+from fedbus.bus.client import Bus
+
+
+async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
+    """Return why awaited sites cannot answer, and how to go on. A connected site without a problem is only slow."""
+    if view.started is None or not view.awaited_users:
+        return []
+    states = {site.site: site.state for site in await site_states(bus)}
+    reasons = {name: _why_absent(view, name, states.get(name, "revoked")) for name in view.awaited_users}
+    absent = [name for name, reason in reasons.items() if reason]
+    if not absent:
+        return []
+    lines = [f"waiting for {name}: {reasons[name]}" for name in absent]
+    others = [name for name in view.real_users if name not in absent]
+    quorum = view.started.config.quorum
+    if len(others) >= quorum_of(quorum.fraction, view.users):
+        lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
+    elif others:
+        again = _command_to_continue(view, others)
+        lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
+    return lines
+
+
+def _why_absent(view: RunView, name: str, state: str) -> str:
+    """Return why a site with this state of its connection cannot answer and what helps, or "" if it can answer."""
+    joined = view.real_users[name].joined
+    if state == "revoked":
+        return f"{PROBLEMS['revoked']}; for a new one: fedbus site invite {name}"
+    if joined and joined.problem in ("undecided", "declined"):
+        away = f", and {PROBLEMS['away']}" if state == "away" else ""
+        return f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
+    if joined and joined.problem:
+        return f"{joined.reason}; its own log says what to correct"
+    if state == "away":
+        return f"{PROBLEMS['away']}; it must run fedbus site join; if it has lost its token: fedbus site invite {name}"
+    return ""
+
+
+def _command_to_continue(view: RunView, sites: Sequence[str]) -> str:
+    """Return the command that trains the run's remaining rounds with only these sites."""
+    assert view.started is not None
+    config = view.started.config
+    command = f"fedbus run start --from {view.run} --sites {','.join(sites)} --start-round"
+    done = sum(round_.published_at is not None for round_ in view.rounds.values())
+    if 0 < done < (config.planned_rounds or 0):
+        # A new run would begin again with the first, higher rate.
+        command += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
+    return command

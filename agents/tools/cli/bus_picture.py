@@ -1,0 +1,144 @@
+"""Draw one frame of ``fedbus top``: a head with warnings, and tables of agents, queues, open runs and clients.
+
+Each table is a ``Listing``, which shrinks to the lines that the terminal has left. A *note* is a text and its style.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.metric import list_heading
+from fedbus.agents.core.views.round import seconds_between
+from fedbus.agents.core.views.wording import DEFAULT_WORDING
+from fedbus.agents.runtime.heartbeats import DELAY
+from fedbus.agents.tools.cli.bus_view import BusView, role_order
+from fedbus.agents.tools.cli.console import one_line
+from fedbus.agents.tools.cli.stall_diagnosis import delays_of
+from fedbus.agents.tools.cli.terminal_layout import Listing, clock, columns, frame
+from fedbus.agents.tools.system import AGENTS
+
+WIDE = 130
+"""Columns of a terminal from which tables are drawn side by side."""
+LEFT_WIDTH = 64
+"""Columns of the left tables in that case."""
+
+
+@dataclass(frozen=True)
+class BusPicture:
+    """A drawing of ``view`` at the time ``now``. It has at most ``height`` lines and fits any terminal width."""
+
+    view: BusView
+    now: datetime
+    height: int
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        """Render the lines for this console."""
+        agents, queues, runs, clients = self._listings()
+        if options.max_width >= WIDE:
+            return frame(console, options, self.height, self._head(), [agents, queues], [runs, clients], LEFT_WIDTH)
+        return frame(console, options, self.height, self._head(), [agents, runs, queues, clients])
+
+    def _head(self) -> Iterator[RenderableType]:
+        view = self.view
+        rate = view.events_per_s()
+        count = number_of(view.counts[-1][1], "events") if view.counts else ""
+        speed = "" if rate is None else f"{rate:.3g}/s"
+        yield one_line((view.broker, "bold"), *(f"  {text}" for text in (count, speed) if text))
+        if not view.connected:
+            yield one_line(("not connected to the broker; this is the last known state", "bold red"))
+        if letters := view.measured.dead_letters:
+            yield one_line((f"{number_of(letters, 'dead letters')}: fedbus dlq list", "yellow"))
+        for line in delays_of(beat for beat, _ in view.agents(self.now)):
+            yield one_line((line, "yellow"), wraps=True)
+
+    def _listings(self) -> tuple[Listing, Listing, Listing, Listing]:
+        view = self.view
+        now = self.now
+        agents = [
+            (beat.role, beat.id, clock(beat.uptime_s), f"{age:.0f} s ago", _state(beat.state))
+            for beat, age in view.agents(now)
+        ]
+        missing = [
+            (f"{role} is not running; start it with: fedbus agent {role}", "yellow") for role in view.missing(now)
+        ]
+        queues = [
+            (name, str(backlog.waiting), str(backlog.unacknowledged), str(backlog.redelivered))
+            for name, backlog in sorted(view.measured.backlogs.items(), key=lambda item: (role_order(item[0]), item[0]))
+        ]
+        return (
+            _listing(("agents", "id", "uptime", "heartbeat", "state"), "<>>><", agents, missing, least=1 + len(AGENTS)),
+            _listing(("queues", "waiting", "unacked", "redelivered"), "<>>>", queues, _unless(queues, "no queue yet")),
+            self._runs(),
+            self._clients(),
+        )
+
+    def _runs(self) -> Listing:
+        runs = self.view.open_runs()
+        has_epsilon = any(run.spent for run in runs)
+        rows = []
+        for run in runs:
+            cells = [run.started.run, run.status, run.of_rounds(run.rounds_started), run.quality]
+            if has_epsilon:
+                cells.append(run.spent)
+            age = clock(seconds_between(run.time, self.now) or 0)
+            rows.append((*cells, age))
+        notes = _unless(rows, "no open run; start one with: fedbus run start")
+        figures = [list_heading(run.started.config.kind for run in runs)]
+        if has_epsilon:
+            figures.append("ε")
+        headings = ("open runs", "status", "round", *figures, "age")
+        return _listing(headings, "<<".ljust(len(headings), ">"), rows, notes)
+
+    def _clients(self) -> Listing:
+        clients = self.view.clients
+        rows = [
+            (
+                str(client["client"]),
+                str(client["leases"]),
+                "" if client["speed"] is None else f"{client['speed']:.3g}",
+                str(client["engine"]),
+            )
+            for client in clients or ()
+        ]
+        # Use the note of the open runs if they agree on one.
+        notes_of_runs = {run.wording.no_client for run in self.view.open_runs()}
+        none_connected = notes_of_runs.pop() if len(notes_of_runs) == 1 else DEFAULT_WORDING.no_client
+        notes = _unless(rows, "clients unknown: the gateway does not answer" if clients is None else none_connected)
+        return _listing(("clients", "tasks", "GFLOP/s", "engine"), "<>><", rows, notes)
+
+
+def _unless(rows: Sequence[object], note: str) -> Sequence[tuple[str, str]]:
+    """Return the note if there are no rows."""
+    return () if rows else [(note, "dim")]
+
+
+def _state(state: Mapping[str, int | float | str]) -> str:
+    """Format the non-zero values of a heartbeat, except reasons for delayed labelling, which the head shows."""
+    names = [name for name in state if name.partition(" ")[0] != DELAY]
+    return ", ".join(f"{name} {state[name]}" for name in names if state[name])
+
+
+def _listing(
+    headings: tuple[str, ...],
+    sides: str,
+    rows: Sequence[tuple[str, ...]],
+    notes: Sequence[tuple[str, str]],
+    *,
+    least: int = 2,
+) -> Listing:
+    """Return a table with the number of rows in its heading and notes below it."""
+    counted = (number_of(len(rows), headings[0]), *headings[1:])
+
+    def draw(height: int) -> RenderableType:
+        heading, *lines = columns([counted, *rows[: max(0, height - 1 - len(notes))]], sides)
+        table = [(heading, "dim"), *((line, "") for line in lines)] if rows else []
+        return Group(*map(one_line, [*table, *notes][:height]))
+
+    table_lines = 1 + len(rows) if rows else 0
+    wanted = table_lines + len(notes)
+    return Listing(wanted, draw, least=min(least, wanted))

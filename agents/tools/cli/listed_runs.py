@@ -1,0 +1,116 @@
+"""Read short summaries of runs from the bus, for ``fedbus run list``, ``fedbus run show`` and ``fedbus top``.
+
+They need only the events of runs and rounds, and not the many events of single tasks.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from fedbus.agents.core.schemas.events import (
+    ModelEvaluated,
+    ModelPublished,
+    RoundFailed,
+    RoundPlanned,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+)
+from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.views.metric import (
+    criterion_text,
+    epsilon_text,
+)
+from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
+from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.tools.cli.bus_commands import reached
+from fedbus.bus.interface import stored_events
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import events_of_type
+
+SUMMARISED_EVENTS = (RunStarted, RoundStarted, RoundPlanned, RoundFailed, ModelPublished, ModelEvaluated, RunFinished)
+"""Event types that ``update_summaries`` needs."""
+
+
+@dataclass
+class ListedRun(RunSummary):
+    """The state of a run, for ``fedbus run list`` and ``fedbus run show``.
+
+    ``code`` is the error code of its first failed round. ``epsilon`` is the ε so far of a protected run with noise. The
+    status of an open run also needs the events ``BEFORE_TRAINING``.
+    """
+
+    started: RunStarted
+    time: datetime
+    rounds_started: int = 0
+    code: str | None = None
+    epsilon: float | None = None
+
+    @property
+    def accuracy(self) -> float | None:
+        """Accuracy or R² of the newest evaluated model."""
+        return self.score.value if self.score else None
+
+    @property
+    def quality(self) -> str:
+        """Its main measure as text for a list of runs, such as "74.2%", or an empty string."""
+        if self.score is None:
+            return ""
+        metric = self.score.metric
+        value = metric.of(self.score)
+        return metric.text(value) if metric is ACCURACY else metric.named(value)
+
+    @property
+    def spent(self) -> str:
+        """The ε so far as text for a list of runs. It is empty for a plain run, and before the first model."""
+        return epsilon_text(self.epsilon) if self.has.budget and self.models else ""
+
+    def of_rounds(self, count: int) -> str:
+        """Return a text such as "3/10", or only the count if the run has no last round."""
+        return f"{count}/{self.rounds}" if self.started.config.planned_rounds else str(count)
+
+
+def best_model_text(summary: RunSummary) -> str:
+    """Return the value of the criterion and the round of the best model, such as ``74.2%, round 2``."""
+    best = summary.best
+    # If the run shares a model, only that one counts.
+    if best is None or summary.has.shared_model:
+        return ""
+    value = criterion_text(best.criterion, summary.shown_score(best))
+    return f"{value}, {best.name if best.round else 'base'}"
+
+
+async def read_summaries(run: str) -> list[ListedRun]:
+    """Return the summary of the run with this name, or for ``*`` those of all runs, oldest first.
+
+    Raises:
+        RunUnknownError: the bus has no run of this name.
+    """
+    summaries: dict[str, ListedRun] = {}
+    async with reached("cli") as bus:
+        if run != "*":
+            await find_run(bus, run)
+        async for stored in stored_events(bus, [events_of_type(event.TYPE, run) for event in SUMMARISED_EVENTS]):
+            update_summaries(summaries, stored)
+        for name in [name for name, summary in summaries.items() if summary.finished is None]:
+            async for stored in stored_events(bus, [events_of_type(event.TYPE, name) for event in BEFORE_TRAINING]):
+                update_summaries(summaries, stored)
+    return list(summaries.values())
+
+
+def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
+    """Apply an event to the summaries, which are stored by the name of the run."""
+    data = stored.event.data
+    if isinstance(data, RunStarted):
+        summaries.setdefault(data.run, ListedRun(data, stored.time))
+    if (summary := summaries.get(data.run)) is None:
+        return
+    summary.fold(stored)
+    match data:
+        case RoundStarted():
+            summary.rounds_started += 1
+        case ModelPublished():
+            summary.epsilon = data.privacy.epsilon if data.privacy else None
+        case RoundFailed() if not summary.has.survives(data.code):
+            summary.code = summary.code or data.code

@@ -1,0 +1,70 @@
+"""Phrases about a run that the log and the live display of ``fedbus watch`` share, so that both use the same words.
+
+A run's *criterion* is the measure that selects its best round. A run with a *stop rule* decides on one half of the
+held-out examples when to end, and reports its result on the other half. *Hostile* users simulate an attack.
+"""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.events import (
+    RunStarted,
+)
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import noun_for_examples
+from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, choice_note
+from fedbus.agents.core.views.metric import criterion_text, further_criterion
+from fedbus.agents.core.views.run import RunView
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.data.wording import first_of
+
+SHOWN_USERS = 8
+"""Most real users that a line names."""
+
+SHOWN_ATTACKERS = 5
+"""Names of hostile users in the line about a run's attack, so that it fits a terminal."""
+
+
+def result_text(view: RunView) -> str:
+    """Return the result of a run with a stop rule, or an empty string."""
+    result = view.independent_result
+    return f"{criterion_text(result.criterion, result.reported, is_named=True)} on {REPORT_HALF}" if result else ""
+
+
+def best_text(view: RunView, best: ScoredRound) -> str:
+    """Return the value of the run's criterion for its best round, and on what it was measured."""
+    if view.independent_result:
+        return f"{criterion_text(best.criterion, best.reported)} on that half"
+    note = choice_note(best.round, view.merits)
+    return f"{criterion_text(best.criterion, best.score)} on held-out {noun_of(view)}{note}"
+
+
+def further_of(view: RunView, score: Score) -> Criterion | None:
+    """Return the criterion to show beside the accuracy and the loss of a model of this run, if any."""
+    further = further_criterion(view.criterion, task_type_of(view), score.accuracy, score.recall)
+    is_main_measure = further is not None and further.name == score.metric.name
+    return None if is_main_measure else further
+
+
+def attack_text(started: RunStarted) -> str:
+    """Return a clause with the run's attack and the first hostile users, or an empty string."""
+    if started.config.attack is None:
+        return ""
+    names = first_of(started.attackers, SHOWN_ATTACKERS)
+    return f"{started.config.attack.kind} by {number_of(len(started.attackers), 'hostile users')}: {names}"
+
+
+def marked_user(view: RunView, user: str) -> str:
+    """Return the name of a user, with a mark if the user is hostile."""
+    return f"{user} (hostile)" if view.started is not None and user in view.started.attackers else user
+
+
+def task_type_of(view: RunView) -> str:
+    """Return the run's task type."""
+    return view.started.config.kind if view.started else DEFAULT_TASK_TYPE
+
+
+def noun_of(view: RunView) -> str:
+    """Return the noun for the run's examples: images or examples."""
+    return noun_for_examples(task_type_of(view))

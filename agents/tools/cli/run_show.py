@@ -1,0 +1,284 @@
+"""``fedbus run show``: print the settings and the progress of one run, as rows with a label and a text.
+
+``summary.has`` (a ``RunContents``) tells what the run has, so that rows which do not apply to it are left out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Annotated, Any
+
+import typer
+from rich.table import Table
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import (
+    RunStarted,
+)
+from fedbus.agents.core.schemas.measures import MEAN_ERROR
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
+from fedbus.agents.core.schemas.setting_list import file_names, flat
+from fedbus.agents.core.views.best import REPORT_HALF, name_of
+from fedbus.agents.core.views.metric import (
+    criterion_text,
+    further_criterion,
+    means_text,
+    measures_text,
+)
+from fedbus.agents.core.views.status import RunSummary
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far, users_at_edges
+from fedbus.agents.tools.cli.bus_commands import reached
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.listed_runs import ListedRun, best_model_text, read_summaries
+from fedbus.agents.tools.cli.shared_options import RunArgument
+from fedbus.agents.tools.cli.token_options import for_researchers
+from fedbus.bus.client import Bus
+
+_OTHER_ROWS: dict[str, Any] = {
+    **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
+    "quorum": {"fraction", "deadline_s"},
+    "labelling": {"provider", "error_rate"},
+    "asynchronous": {"buffer", "period_s"},
+    "protection": {"enabled", "helpers", "min_users", "epsilon", "delta", "noise"},
+    "training": {"epochs", "augmentations", "batch_size", "learning_rate", "augmentation", "encoding"},
+}
+"""Settings that other rows show, by their names in ``RunConfig``."""
+
+
+@for_researchers
+def run_show(
+    run: RunArgument,
+    toml: Annotated[
+        bool, typer.Option("--toml", help="Print a run file. With run start --config, it starts the same run again.")
+    ] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the event run.started as JSON.")] = False,
+) -> None:
+    """Show a run's settings and its progress."""
+    (summary,) = asyncio.run(read_summaries(run))
+    if toml:
+        # Import it here, because it takes long and the other commands do not need it.
+        from fedbus.agents.runtime.run_control.run_toml import as_toml
+
+        typer.echo(as_toml(summary.started), nl=False)
+        return
+    if as_json:
+        typer.echo(summary.started.model_dump_json(indent=2, ensure_ascii=True))
+        return
+    table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
+    table.add_column(style="dim")
+    table.add_column(overflow="fold")
+    for name, value in _rows(summary).items():
+        table.add_row(name, value)
+    console.print(table)
+
+
+def _rows(summary: ListedRun) -> dict[str, str]:
+    """Return the texts by their labels: first those of an ordinary run, then changed for what this one has."""
+    has = summary.has
+    rows = _status_rows(summary) | _score_rows(summary) | _setting_rows(summary.started)
+    if has.budget:
+        rows |= asyncio.run(_privacy_rows(summary.started.run))
+    rows |= further_settings(summary.started.config)
+    if summary.status == "running" and has.labels:
+        rows |= asyncio.run(_device_row(summary.started.run))
+    if has.named_users:
+        rows = _with_named_users(summary, rows)
+    if has.places:
+        rows = asyncio.run(_with_places(summary, rows))
+    if not has.interim_models:
+        rows = _with_one_result(summary, rows)
+    if not has.training_steps:
+        rows = {name: value for name, value in rows.items() if name.partition(".")[0] != "training"}
+    return rows
+
+
+def _status_rows(summary: ListedRun) -> dict[str, str]:
+    status: str = summary.status
+    if summary.finished and summary.finished.reason:
+        status += f": {summary.finished.reason}"
+    if summary.code:
+        status += f" [{summary.code}]"
+    rows = {"status": status, "started": f"{summary.time.astimezone():%Y-%m-%d %H:%M:%S}"}
+    if summary.started.by:
+        rows["started by"] = summary.started.by
+    rows["models"] = f"{summary.models} of {number_of(summary.rounds, 'rounds')}"
+    return rows
+
+
+def _score_rows(summary: ListedRun) -> dict[str, str]:
+    metric = summary.has.metric
+    score = summary.score
+    if score is None:
+        return {metric.name: "not evaluated yet", **best_row(summary)}
+    rows = _criterion_row(summary.started.config, score)
+    rows[metric.name] = metric.text(score.value)
+    if error := MEAN_ERROR.text(score.mean_absolute_error):
+        rows[MEAN_ERROR.name] = error
+    if means := means_text(score):
+        rows["class means"] = means
+    rows |= best_row(summary)
+    has_halves = summary.has.held_out or (summary.best and summary.best.halves)
+    if summary.has_stop_rule and has_halves:
+        rows["measured on"] = REPORT_HALF
+    return rows
+
+
+def _setting_rows(started: RunStarted) -> dict[str, str]:
+    config = started.config
+    rows = {"users": f"{asyncio.run(_users_row(started))}, {config.fraction:.0%} per round"}
+    if started.partition:
+        rows["partition"] = started.partition
+    rows |= _closing(config)
+    rows["labels"] = config.labelling.provider
+    if config.labelling.provider == "truth" and config.labelling.error_rate:
+        rows["labels"] += f", {100 * config.labelling.error_rate:.3g}% wrong on purpose"
+    rows["strategy"] = config.strategy
+    steps = config.steps
+    batch = f"{steps.augmentations} augmented copies" if steps.batch_size is None else f"batch size {steps.batch_size}"
+    epochs = number_of(config.training.epochs, "epochs")
+    rows["training"] = f"{epochs}, learning rate {config.training.learning_rate:g}, {batch}, {config.encoding}"
+    rows["seed"] = str(config.seed)
+    return rows
+
+
+async def _device_row(run: str) -> dict[str, str]:
+    """Return the status of a run that waits for a device, or no row."""
+    # Import it here, because it takes long and finished runs do not need it.
+    from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, NO_DEVICE_STATUS, lacks_client
+
+    async with reached("cli") as bus:
+        # A researcher's connection has no heartbeats.
+        is_waiting = isinstance(bus, Bus) and await lacks_client(bus, run)
+    return {"status": f"{NO_DEVICE_STATUS}: {NO_CLIENT}"} if is_waiting else {}
+
+
+def _with_named_users(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Adapt the rows to users who keep their examples, and for whom a round waits unless it can excuse them."""
+    config = summary.started.config
+    quorum = config.quorum
+    if quorum.fraction < 1:
+        rows["quorum"] = f"{quorum.fraction:.0%}; a site is excused after {quorum.deadline_s:g} s away"
+    else:
+        rows["quorum"] = f"{quorum.fraction:.0%}, without a deadline"
+    unused = {"users", "labels"}
+    if config.code_digest:
+        unused |= {"class means", summary.has.metric.name, config.criterion.name}
+        rows["training"] = f"the sites' own code, {config.encoding}"
+        rows["scores"] = measures_text(summary.score) if summary.score else "none"
+    return {name: value for name, value in rows.items() if name not in unused}
+
+
+def _with_one_result(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Adapt the rows to a run that goes on until it has converged, so that no round is the best."""
+    unused = {"best", "best_by", "strategy", "class means", summary.has.metric.name}
+    rows["models"] = str(summary.models)
+    rows["scores"] = measures_text(summary.score) if summary.score else "none"
+    return {name: value for name, value in rows.items() if name not in unused}
+
+
+async def _with_places(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Adapt the rows to rounds whose places wait for whoever comes, and add what these participants report."""
+    # Import them here, because they take long and other runs do not need them.
+    from fedbus.agents.core.views.run import RunView
+    from fedbus.agents.tools.analysis.report.build import visitors_report
+    from fedbus.agents.tools.analysis.report.visitor_text import visitor_lines
+
+    config = summary.started.config
+    async with reached("cli") as bus:
+        view = RunView.of(await events_so_far(bus, summary.started.run))
+    if config.is_endless:
+        rows["models"] = str(summary.models)
+    users = number_of(config.users, summary.wording.users)
+    rows["users"] = f"{users} in a round, each with up to {examples_per_user(summary.started)}"
+    rows["quorum"] = f"{config.quorum.fraction:.0%}, without a deadline"
+    if summary.score:
+        rows[view.has.metric.name] += f" on held-out examples, with {name_of(summary.evaluated)}"
+    unused = {"labels", "partition", "visitors.places"}
+    if not view.has.held_out:
+        unused.add(view.has.metric.name)
+    return {name: value for name, value in rows.items() if name not in unused} | visitor_lines(visitors_report(view))
+
+
+async def _users_row(started: RunStarted) -> str:
+    async with reached("cli") as bus:
+        at_edges = await users_at_edges(bus, started)
+    simulated = started.config.users - at_edges
+    parts = [f"{simulated} with {examples_per_user(started)}"] if simulated else []
+    if at_edges:
+        parts.append(f"{at_edges} at edge sites")
+    return " and ".join(parts)
+
+
+async def _privacy_rows(run: str) -> dict[str, str]:
+    """Return the rows of a protected run: its figures, what they promise, and the key of each helper."""
+    # Import them here, because they take long and plain runs do not need them.
+    from fedbus.agents.core.views.privacy import privacy_of
+    from fedbus.agents.core.views.run import RunView
+
+    async with reached("cli") as bus:
+        privacy = privacy_of(RunView.of(await events_so_far(bus, run)))
+    assert privacy is not None
+    helpers = {f"helper {name}": key or "has not joined" for name, key in privacy.helpers.items()}
+    return {"privacy": privacy.line, "promise": " ".join(privacy.notes), **helpers}
+
+
+def _closing(config: RunConfig) -> dict[str, str]:
+    """Return the row with the condition that closes a round."""
+    if (spec := config.asynchronous) is None:
+        return {"quorum": f"{config.quorum.fraction:.0%} within {config.quorum.deadline_s:g} s"}
+    conditions = []
+    if spec.buffer:
+        conditions.append(number_of(spec.buffer, "updates"))
+    if spec.period_s:
+        conditions.append(f"{spec.period_s:g} s")
+    return {"new model": f"after {' or '.join(conditions)}"}
+
+
+def examples_per_user(started: RunStarted) -> str:
+    """Return how many examples each user has, such as ``20 images`` or ``up to 300 examples``."""
+    examples = number_of(started.config.images_per_user, noun_for_examples(started.config.kind))
+    scheme = started.partition or ""
+    if scheme.startswith("by-"):
+        return f"up to {examples}"
+    has_average = "+" in scheme or scheme.startswith(("dirichlet-split", "niid-dirichlet", "label-quantity"))
+    return f"an average of {examples}" if has_average else examples
+
+
+def best_row(summary: RunSummary) -> dict[str, str]:
+    """Return a row for the best model, or no row. If the newest model looks better, the row says why."""
+    best = summary.best
+    text = best_model_text(summary)
+    if best is None or not text:
+        return {}
+    shown = summary.shown_score(best)
+    if best.halves and summary.score and best.criterion.merit(summary.score) > best.criterion.merit(shown):
+        selected = criterion_text(best.criterion, best.halves.selection)
+        return {"chosen": f"{text}: the best on the half of the held-out examples that chooses a model ({selected})"}
+    return {"best": text}
+
+
+def _criterion_row(config: RunConfig, score: Score) -> dict[str, str]:
+    """Return a row with the value of ``further_criterion``, or no row."""
+    further = further_criterion(config.criterion, config.kind, score.accuracy, score.recall)
+    if further is None:
+        return {}
+    value = further.value(score)
+    return {} if value is None else {further.name: further.metric().text(value)}
+
+
+def further_settings(config: RunConfig) -> dict[str, str]:
+    """Return the attack, and the other settings that differ from their defaults, by their names in run files."""
+    content = config.model_dump(mode="json", exclude=_OTHER_ROWS, exclude_defaults=True, exclude_none=True)
+    rows = {key: _text(value) for key, value in flat(file_names(content))}
+    if (attack := config.attack) is not None:
+        strength = "" if attack.strength is None else f", strength {attack.strength:g}"
+        target = f", target {attack.target}" if attack.kind == "backdoor" else ""
+        rows = {"attack": f"{attack.kind} by {100 * attack.users:.3g}% of the users{strength}{target}", **rows}
+    return rows
+
+
+def _text(value: object) -> str:
+    if isinstance(value, list):
+        return ", ".join(map(str, value))
+    return f"{value:g}" if isinstance(value, float) else str(value)

@@ -1,0 +1,117 @@
+"""Read a run from a bus or a recording, and save its report in a folder.
+
+Commands and the dashboard's downloads share this. The files are report.json, report.html and, if the run is a
+statistical *fit*, its coefficients.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, user_results
+from fedbus.agents.runtime.photos import Photos, read_photos
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.tools.analysis.fit_tables import read_result, write_coefficients
+from fedbus.agents.tools.analysis.report import (
+    RunReport,
+    build_report,
+    read_details,
+    recorded_to_view,
+    write_report,
+)
+from fedbus.agents.tools.analysis.result_table import as_csv
+from fedbus.agents.tools.analysis.tables import table_of
+from fedbus.agents.tools.cli.run_source import RECORDING, RunSource
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.bus.interface import EventBus
+
+
+@dataclass(frozen=True)
+class SavedReport:
+    """A report and its files.
+
+    Attributes:
+        why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
+        photos: the photos of report.html, if they were requested for a run with images.
+        fitted: the result of a fit that has converged.
+    """
+
+    report: RunReport
+    view: RunView
+    paths: Sequence[Path]
+    why_no_users: str
+    photos: Photos | None
+    fitted: FitResult | None = None
+
+    @property
+    def lines(self) -> list[str]:
+        """The lines that a command prints about the files."""
+        lines = [str(path) for path in self.paths]
+        groups = self.photos.groups if self.photos is not None else ()
+        count = sum(len(group.photos) for group in groups)
+        if self.paths and self.paths[-1].suffix != ".html":
+            lines.append("report.html was not written, because the dashboard is not built: make setup")
+        elif self.photos is not None and self.photos.missing:
+            lines.append(f"report.html has no photos, because {self.photos.missing}")
+        elif count:
+            folder = self.paths[-1].parent
+            again = ["fedbus", "report", str(folder) if (folder / RECORDING).exists() else self.report.run]
+            lines[-1] += f" contains {count} of the users' photos. To remove them:"
+            lines.append(f"  {shlex.join([*again, '--no-photos', '-o', str(folder)])}")
+        return lines
+
+
+async def save_report(
+    bus: EventBus,
+    run: str,
+    out: Path | None,
+    *,
+    clients: ClientMix | None = None,
+    others: Sequence[RunSource] = (),
+    users: UserResults | None = None,
+    photos: bool = False,
+) -> SavedReport:
+    """Build the report of a run, and write it into ``out``. Print nothing.
+
+    Args:
+        out: folder for the report. Without one, no file is written.
+        clients: number of started clients of each kind. Without it, the report counts clients that submitted updates.
+        others: runs that report.html shows in the same charts.
+        users: the accuracy for each user, if the events do not suffice for it.
+        photos: embed some of the users' photos in report.html, if the run has images.
+    """
+    events = await events_so_far(bus, run)
+    view = RunView.of(events)
+    details = await read_details(bus, view)
+    counts = {"browser": clients.browser, "native": clients.native} if clients else None
+    reason = ""
+    is_measured = users is not None
+    if users is None:
+        try:
+            users = user_results(events, details)
+        except NoUserResultsError as error:
+            reason = f"{error.message}: {error.hint}" if error.hint else ""
+    result = build_report(view, details, clients=counts, users=users)
+    paths = []
+    shown = None
+    fitted = await read_result(bus.objects, events)
+    if out is not None:
+        if photos and view.started is not None and view.has.images:
+            shown = await read_photos(bus, view.started)
+        runs = [await recorded_to_view(bus, events)]
+        for other in others:
+            runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
+        paths = write_report(result, runs, out, result.user_results if is_measured else None, shown, rounds_csv(view))
+        if fitted:
+            paths.insert(0, write_coefficients(fitted, out))
+    return SavedReport(result, view, paths, reason, shown, fitted)
+
+
+def rounds_csv(view: RunView) -> bytes:
+    """Return the table that a run's page offers for download."""
+    return as_csv(table_of(view, "rounds")).encode()

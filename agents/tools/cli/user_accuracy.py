@@ -1,0 +1,91 @@
+"""``fedbus users``: show how well a run's model serves each of its users.
+
+Simulated users are measured here. Sites keep their examples, so for them this prints the scores that they have sent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_results import UserResults
+from fedbus.agents.core.views.user_statistics import summary_of
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.tools.analysis.report import (
+    build_report,
+    lowest_users_table,
+    users_caption,
+    users_table,
+)
+from fedbus.agents.tools.analysis.result_table import as_csv
+from fedbus.agents.tools.analysis.tables import results_table, table_of
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.progress_bar import progress_bar
+from fedbus.agents.tools.cli.report import print_sites
+from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
+from fedbus.agents.tools.cli.shared_options import Workers
+from fedbus.agents.tools.cli.token_options import for_researchers
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.process.files import check_output, write_atomically
+
+
+@for_researchers
+def users(
+    run: RunOrRecording,
+    alone: Annotated[
+        bool,
+        typer.Option(
+            "--alone",
+            help="Also train a model on the examples of each user alone, as often as the user took part in the run. "
+            "This takes about as long as the run.",
+        ),
+    ] = False,
+    out: Annotated[
+        Path | None, typer.Option("-o", "--out", help="CSV file to write, with a row for each user.")
+    ] = None,
+    workers: Workers = None,
+) -> None:
+    """Show the accuracy for each user before and after a run: means, spread, and the worst tenth of the users."""
+    if out is not None:
+        check_output(out, "user,examples,before,after")
+        out.parent.mkdir(parents=True, exist_ok=True)
+    results = asyncio.run(_measure(run, alone, workers))
+    if isinstance(results, RunView):
+        print_sites(build_report(results, None), results)
+        table = table_of(results, "user_results")
+    else:
+        summary = summary_of(results)
+        table = results_table(results)
+        console.print(users_table(summary))
+        console.print(users_caption(summary), soft_wrap=True)
+        console.print(lowest_users_table(summary))
+    if out is not None:
+        write_atomically(out, as_csv(table).encode(), durable=False)
+        console.print(str(out), soft_wrap=True)
+
+
+async def _measure(run: str, alone: bool, workers: int | None) -> UserResults | RunView:
+    """Return the results for each user, or the view of a run whose real users have measured them."""
+    # Imported here, because the engines load slowly, and fedbus --help imports this module.
+    from fedbus.agents.runtime.machine import available_cores
+    from fedbus.agents.tools.analysis.users import measure_users, results_from_events
+
+    async with opened_run(run, command="users") as source:
+        events = await events_so_far(source.bus, source.started.run)
+        if contents_of(source.started).named_users:
+            return RunView.of(events)
+        try:
+            with progress_bar("users") as progress:
+                return await measure_users(
+                    source.bus, events, alone=alone, workers=workers or available_cores(), progress=progress
+                )
+        except ObjectMissingError:
+            if alone:
+                raise
+            # Without the examples, the newest model cannot predict them, but the clients' predictions are known.
+            return await results_from_events(source.bus, events)

@@ -1,0 +1,115 @@
+"""Describe in one line what an open run is waiting for, as far as its events tell.
+
+``fedbus watch`` shows this line. ``stall_diagnosis.py`` finds out why the wait is long. A *real user* is a site, and a
+*helper* a party that must answer in each round of a run with masked updates.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from statistics import fmean
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.pace import about, time_left
+from fedbus.agents.core.views.round import RoundView
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.tools.cli.run_phrases import (
+    SHOWN_USERS,
+    noun_of,
+)
+from fedbus.data.wording import first_of
+
+
+def progress_line(view: RunView, now: datetime) -> str:
+    """Return a line such as "round 2: 38 of 100 updates, 8.7 s a user, about 9 min to go; run: about 30 min"."""
+    round_ = view.newest_round
+    left = time_left(view, now)
+    # The speed of one site says nothing about that of another.
+    if round_ is None or left.round is None or view.has.named_users:
+        return waiting_line(view)
+    line = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
+    if view.has.user_figures:
+        task_s = fmean(task.predict_s + task.train_s for task in round_.tasks.values() if task.counts)
+        line += f", {task_s:.1f} s a user"
+    line += f", {about(left.round)} to go"
+    if left.run is not None and left.run != left.round:
+        line += f"; run: {about(left.run)}"
+    return line
+
+
+def waiting_line(view: RunView) -> str:
+    """Return a line about the event that the run is waiting for."""
+    round_ = view.newest_round
+    if view.started is None:
+        return "waiting for its first event"
+    if (round_ is None or round_.phase == "asked") and view.unlabelled_users > 0:
+        return f"labelling: {len(view.labelled)} of {number_of(view.users, 'users')}"
+    if lines := awaited_helpers(view):
+        return "; ".join(lines.values())
+    if round_ is None:
+        return f"waiting for its first round; start it with: fedbus round start {view.run}"
+    if lines := awaited_users(view):
+        return first_of(list(lines.values()), SHOWN_USERS, "; ")
+    return _phase_line(view, round_, has_stop_rule=view.started.config.has_stop_rule)
+
+
+def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str:
+    """Return a line about what follows the present phase of the newest round."""
+    failure = round_.rules.failed
+    if failure and not view.has.survives(failure.code):
+        return f"round {round_.number} failed; waiting for the run to end"
+    # A rule for early stopping needs the round's scores before the next round can begin.
+    needs_scores = round_.phase == "published" and has_stop_rule
+    match round_.phase:
+        case "asked":
+            return f"waiting for the plan of round {round_.number}"
+        case "open" if view.has.places and round_.counted < round_.users:
+            return f"round {round_.number}: waiting for {view.wording.users}: {round_.counted} of {round_.users}"
+        case "open" if not round_.counted and not view.has.named_users:
+            return _first_tasks_line(view, round_)
+        case "open" if round_.counted < round_.quorum:
+            return f"waiting for {number_of(round_.quorum - round_.counted, 'more updates')} of round {round_.number}"
+        case "open":
+            return f"round {round_.number} has reached its quorum and is closing"
+        case "closed":
+            return f"waiting for the model of round {round_.number}"
+        case _ if round_.number < view.rounds_planned and not needs_scores:
+            return f"waiting for round {round_.number + 1}"
+        case "published" if view.has.evaluations:
+            return f"waiting for the evaluation of round {round_.number}"
+        case _:
+            return "waiting for its end"
+
+
+def awaited_users(view: RunView) -> dict[str, str]:
+    """Return a line for each real user that an open run waits for, by its name."""
+    return {
+        name: f"waiting for {name}: {view.real_users[name].problem or what}"
+        for name, what in view.awaited_users.items()
+    }
+
+
+def awaited_helpers(view: RunView) -> dict[str, str]:
+    """Return a line for each helper that an open run waits for, by its name."""
+    if view.finished is not None:
+        return {}
+    for round_ in view.rounds.values():
+        if names := round_.awaited_helpers:
+            return {name: f"round {round_.number} waits for the answer of the helper {name}" for name in names}
+    return {name: f"waiting for the helper {name} to join" for name in view.absent_helpers}
+
+
+def _first_tasks_line(view: RunView, round_: RoundView) -> str:
+    """Return a line about a round without updates: how many examples its clients have predicted and trained on."""
+    reports = [client.progress for client in view.clients.values() if client.progress is not None]
+    if not reports:
+        return f"round {round_.number}: waiting for a device"
+    verb = "works" if len(reports) == 1 else "work"
+    line = f"round {round_.number}: {number_of(len(reports), 'clients')} {verb} on the first tasks"
+    if view.has.user_figures:
+        examples = sum(round_.tasks[report.user].assigned_images for report in reports if report.user in round_.tasks)
+        seen = sum(report.images_seen for report in reports)
+        line += f"; {seen} of {examples} {noun_of(view)} predicted"
+        if trained := sum(report.trained_images for report in reports):
+            line += f", {trained} trained"
+    return line

@@ -1,0 +1,107 @@
+"""Draw how a run's scores have developed, as the charts of one line each that ``fedbus watch`` shows.
+
+``width`` is the most columns for a curve, and ``plain`` means that the terminal has no block characters. *Own* examples
+are those on which the users train. A *criterion* is a measure that can select the best round.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from rich.console import RenderableType
+
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.measures import LOSS, Measure
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.best import comparable_rounds, name_of
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.tools.cli.console import one_line
+from fedbus.agents.tools.cli.run_phrases import (
+    best_text,
+    further_of,
+    noun_of,
+    result_text,
+)
+from fedbus.agents.tools.cli.terminal_layout import (
+    sparkline,
+)
+
+LABEL_WIDTH = 9
+"""Columns of the label before a row."""
+
+
+def labelled_row(label: str, *parts: str | tuple[str, str]) -> RenderableType:
+    """Return a line that begins with a label. Each part is a text, or a text with its style."""
+    return one_line((f"{label:<{LABEL_WIDTH - 1}} ", "dim"), *parts)
+
+
+def score_rows(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
+    """Yield charts of the accuracy on own and on held-out examples and of the loss, and the best round."""
+    if accuracies := view.own_accuracy:
+        yield _own_examples_row(view, accuracies, width, plain=plain)
+    if view.base is not None:
+        yield from _held_out_rows(view, width, plain=plain)
+
+
+def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *, plain: bool) -> RenderableType:
+    """Return a chart of the accuracies by round, or only the newest one if there is nothing to compare it with."""
+    metric = view.has.metric
+    newest = max(accuracies)
+    if newest == 0 or 0 not in accuracies:
+        model = name_of(newest) if newest == 0 else f"the model of round {newest}"
+        return labelled_row("own", f"{metric.named(accuracies[newest])} on own {noun_of(view)} with {model}")
+    values = list(accuracies.values())
+    when = f" after round {newest}"
+    curve = sparkline(values, max(1, width - len(when)), plain=plain)
+    return _chart_row("own", metric, values, curve, f"{when}, {metric.change(values[-1] - values[0])}")
+
+
+def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
+    scores = [scored.score for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round)]
+    first, last = scores[0], scores[-1]
+    metric = last.metric
+    values = _values(scores, metric.of)
+    if not values:
+        return
+    losses = _values(scores, LOSS.of)
+    has_loss = metric is not LOSS and LOSS.of(last) is not None
+    if len(scores) == 1:
+        loss_text = f", {LOSS.named(losses[-1])}" if has_loss else ""
+        yield labelled_row("held-out" if max(view.scored) else "base", metric.named(values[0]), loss_text)
+        return
+    if further := further_of(view, last):
+        yield from _chart_of(further, scores, width, plain=plain)
+    # R² has no lower limit, and one very negative value would flatten the curve.
+    heights = [max(0, value) for value in values] if view.has.quantity else values
+    label = "held-out" if metric.is_percentage else metric.name
+    gain = metric.change(values[-1] - values[0])
+    yield _chart_row(label, metric, values, sparkline(heights, width, plain=plain), f", {gain}")
+    if has_loss:
+        curve = sparkline(losses, width, plain=plain)
+        yield labelled_row("loss", f"{LOSS.text(losses[0])} ", (curve, "magenta"), f" {LOSS.text(losses[-1])}")
+    if result := result_text(view):
+        yield labelled_row("result" if view.finished else "so far", result)
+    better = view.best_before_newest
+    if better and not view.has.shared_model:
+        yield labelled_row("best", f"{better.name}, {best_text(view, better)}")
+    if first.backdoor is not None and last.backdoor is not None:
+        yield labelled_row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))
+
+
+def _chart_of(criterion: Criterion, scores: Sequence[Score], width: int, *, plain: bool) -> Iterator[RenderableType]:
+    """Yield the chart of a further criterion, if the scores have it."""
+    if values := _values(scores, criterion.value):
+        measure = criterion.base_measure
+        curve = sparkline(values, width, plain=plain)
+        which = f", {criterion.class_name or 'mean of the classes'}" if measure.is_per_class else ""
+        yield _chart_row(measure.name, criterion.metric(), values, curve, which)
+
+
+def _values(scores: Sequence[Score], value_of: Callable[[Score], float | None]) -> list[float]:
+    return [value for value in map(value_of, scores) if value is not None]
+
+
+def _chart_row(label: str, measure: Measure, values: Sequence[float], curve: str, note: str) -> RenderableType:
+    """Return a row with the curve between the first and the last value."""
+    start, end = measure.text(values[0]), measure.text(values[-1])
+    return labelled_row(label, f"{start} ", (curve, "green"), " ", (end, "bold"), note)

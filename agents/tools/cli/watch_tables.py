@@ -1,0 +1,174 @@
+"""Build the tables of ``fedbus watch``: rounds, sites, working clients and latest events.
+
+Each is a ``Listing``: the number of lines that it wants, and a function that draws it in as many as the terminal has
+left. In ``sides``, ``<`` aligns a column on the left and ``>`` on the right.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from rich.console import Group, RenderableType
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.events import Progress
+from fedbus.agents.core.schemas.measures import MEASURES
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.metric import BEST_MARK, MetricColumns, epsilon_text
+from fedbus.agents.core.views.round import RoundView
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.tools.analysis.report import build_report
+from fedbus.agents.tools.analysis.report.build import round_report
+from fedbus.agents.tools.analysis.report.real_text import absences, pooled_table, sites_table
+from fedbus.agents.tools.analysis.report.visitor_text import MAX_ROUNDS, visitor_rounds
+from fedbus.agents.tools.analysis.text_tables import TextTable
+from fedbus.agents.tools.cli.console import one_line
+from fedbus.agents.tools.cli.run_phrases import (
+    marked_user,
+    task_type_of,
+)
+from fedbus.agents.tools.cli.terminal_layout import (
+    Listing,
+    columns,
+)
+
+WORK = {"predict": "predicting", "train": "training", "upload": "uploading"}
+
+
+def rounds_listing(view: RunView) -> Listing:
+    """Return a table of the newest finished rounds, with the base model on top if all of them fit.
+
+    ``BEST_MARK`` marks the best model. A criterion other than the accuracy takes the place of the loss.
+    """
+    if view.has.places:
+        latest = [round_report(view, round_) for round_ in list(view.rounds.values())[-MAX_ROUNDS:]]
+        return _last_rows(visitor_rounds(latest, view.has.metric, view.users))
+    base = view.base
+    # Only the last two rounds can be unfinished: the next one may be requested while one is running.
+    ended = len(view.rounds) - sum(not round_.ended for round_ in islice(reversed(view.rounds.values()), 2))
+    if base is None or not ended:
+        return Listing(0, lambda height: Group())
+    scores = _ScoreColumns(view)
+    count = "ε" if view.has.budget else "trained"
+    headings = ("round", *scores.headings, count, "updates", "seconds")
+
+    def draw(height: int) -> RenderableType:
+        newest = islice((round_ for round_ in reversed(view.rounds.values()) if round_.ended), height - 1)
+        rows = [_round_cells(round_, scores.of_round(round_)) for round_ in newest]
+        if len(rows) < height - 1:
+            rows.append(("base", *scores.of_model(0, base), "", "", ""))
+        return _table(columns([headings, *reversed(rows)], ">" * len(headings)))
+
+    return Listing(2 + ended, draw, least=2)
+
+
+class _ScoreColumns:
+    """The columns with a model's scores: those of the main measure, and a last one with the loss or the criterion."""
+
+    def __init__(self, view: RunView) -> None:
+        self._metric = view.has.metric
+        self._own_accuracy = view.own_accuracy
+        self._first_columns = MetricColumns(task_type_of(view), view.has.user_figures)
+        self._metric_decides = view.criterion == Criterion()
+        self._last_column = Criterion("loss") if self._metric_decides else view.criterion
+        best = view.best
+        is_compared = any(round_.evaluation for round_ in view.rounds.values())
+        self._best_round = best.round if best and is_compared else None
+
+    @property
+    def headings(self) -> tuple[str, ...]:
+        return *self._first_columns.headings, MEASURES[self._last_column.measure].name
+
+    def of_model(self, number: int, score: Score) -> tuple[str, ...]:
+        held_out = self._metric.text(score.value)
+        last = self._last_column.metric().text(self._last_column.value(score))
+        if number == self._best_round:
+            if self._metric_decides:
+                held_out = BEST_MARK + held_out
+            else:
+                last = BEST_MARK + last
+        return *self._first_columns.cells(self._own_accuracy.get(number), held_out, score.mean_absolute_error), last
+
+    def of_round(self, round_: RoundView) -> tuple[str, ...]:
+        if round_.evaluation:
+            return self.of_model(round_.number, round_.evaluation.updated)
+        held_out = "failed" if round_.phase == "failed" else ""
+        return *self._first_columns.cells(self._own_accuracy.get(round_.number), held_out, None), ""
+
+
+def site_listings(view: RunView) -> tuple[Listing, Listing]:
+    """Return the tables of the newest rounds and of the sites, as a report has them."""
+    report = build_report(view, None)
+    sites = sites_table(report, view.has)
+    sides = "<".ljust(len(sites.headings), ">")
+    lines = [*columns([sites.headings, *sites.rows], sides), *absences(report)]
+    return _last_rows(pooled_table(report)), Listing(len(lines), lambda height: _table(lines[:height]), least=2)
+
+
+def _last_rows(table: TextTable) -> Listing:
+    """Return a listing that drops the table's first rows if it lacks space."""
+    heading, *rows = columns([table.headings, *table.rows], ">" * len(table.headings))
+    return Listing(1 + len(rows) if rows else 0, lambda height: _table([heading, *rows[1 - height :]]), least=2)
+
+
+def _round_cells(round_: RoundView, scores: Sequence[str]) -> tuple[str, ...]:
+    spent = epsilon_text(round_.privacy.epsilon) if round_.privacy else ""
+    return (
+        str(round_.number),
+        *scores,
+        spent if round_.has.budget else str(round_.trained_images),
+        f"{round_.counted}/{round_.users}",
+        f"{round_.seconds:.1f}" if round_.seconds is not None else "",
+    )
+
+
+def work_listing(view: RunView) -> Listing:
+    """Return a table of the clients that are working on tasks, with their progress."""
+    active = sorted(_active_progress(view), key=lambda progress: progress.client)
+
+    def draw(height: int) -> RenderableType:
+        rows = [
+            (
+                progress.client,
+                marked_user(view, progress.user),
+                WORK[progress.phase],
+                str(progress.images_seen),
+                str(progress.trained_images),
+                f"{progress.loss:.3f}" if progress.loss is not None else "",
+            )
+            for progress in active[: height - 1]
+        ]
+        heading = f"{number_of(len(active), 'clients')} working"
+        headings = (heading, "user", "", "seen", "trained", "loss")
+        # Without the counts, only the first three columns remain.
+        sides = "<<<>>>" if view.has.user_counts else "<<<"
+        return _table(columns([row[: len(sides)] for row in (headings, *rows)], sides))
+
+    return Listing(1 + len(active) if active else 0, draw, least=2)
+
+
+def _active_progress(view: RunView) -> Iterator[Progress]:
+    """Yield the latest progress of each client that still holds a task of an open round."""
+    if view.finished:
+        return
+    for client in view.clients.values():
+        progress = client.progress
+        if progress is None or progress.round not in view.rounds:
+            continue
+        round_ = view.rounds[progress.round]
+        task = round_.tasks.get(progress.user)
+        holds_task = task is not None and task.state == "working" and task.client == client.client
+        if round_.rules.open and holds_task:
+            yield progress
+
+
+def latest_listing(lines: Sequence[str]) -> Listing:
+    """Return the lines about the latest events. The oldest are dropped first."""
+    return Listing(len(lines), lambda height: Group(*(one_line((line, "dim")) for line in lines[-height:])))
+
+
+def _table(lines: Sequence[str]) -> RenderableType:
+    heading, *rows = lines
+    return Group(one_line((heading, "dim")), *map(one_line, rows))
