@@ -68,6 +68,7 @@ class RequestRefusedError(FedbusError):
 
     Attributes:
         status: the HTTP status of the response.
+        reason: its body.
     """
 
     code = "helper_request_refused"
@@ -75,6 +76,7 @@ class RequestRefusedError(FedbusError):
     def __init__(self, status: int, text: str) -> None:
         super().__init__(f"the gateway answers with status {status}: {text}")
         self.status = status
+        self.reason = text
 
     @property
     def concerns_token(self) -> bool:
