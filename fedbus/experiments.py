@@ -393,7 +393,7 @@ def simulate_all(
 def _shared(settings: Mapping[str, Any], data: Data, model: Artifacts) -> dict[str, Any]:
     """Return the settings of all runs of an experiment, fitted to the argument ``data``."""
     request = request_of(_with_names(settings), data, model)
-    return dict(request.settings) if data is None else RunPreparer().fit_shared(request)
+    return request.draft.as_tables() if data is None else RunPreparer().fit_shared(request)
 
 
 def _ignore(line: str) -> None:

@@ -1,4 +1,8 @@
-"""Read the request for a run from the arguments of a function, and pass on what its program has to know."""
+"""Prepare a run from the arguments of a Python function, such as ``fedbus.simulate`` or ``Fedbus.start``.
+
+The arguments become the same ``RunRequest`` as the options of a command. What a command would print reaches the
+program through ``logging`` and ``warnings``.
+"""
 
 from __future__ import annotations
 
@@ -11,12 +15,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_list import SITE_SOURCES
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
+from fedbus.agents.runtime.run_control.parsing import parse_draft
 from fedbus.agents.runtime.run_control.run_file import PreparedRun, config_names
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.starting.preparer import RunPreparer
@@ -78,7 +85,8 @@ def prepared_run(
         return
     request = request_of(chosen, data, model) if isinstance(chosen, Mapping) else RunRequest.from_file(Path(chosen))
     # Raw data take long, and the program sees in no other way how they were read.
-    with closing(RunPreparer(PreparationListener(_log) if is_raw(request.source("data")) else None)) as preparer:
+    listener = PreparationListener(_log) if is_raw(request.source(fields.DATA)) else None
+    with closing(RunPreparer(listener)) as preparer:
         yield preparer.prepare(find_sites(request))
 
 
@@ -91,25 +99,37 @@ def config_or_settings(config: Settings | None, settings: Mapping[str, Any]) -> 
 
 def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> RunRequest:
     """Return the request with these settings, data and model. The strategy can be a class."""
-    result = config_names(settings)
-    if isinstance(strategy := result.get("strategy"), type):
-        result["strategy"] = name_of(strategy)
-    sources = result["sources"] = dict(result.get("sources", {}))
-    sources |= {name: value for name in (*SITE_SOURCES, "classes") if (value := result.pop(name, None)) is not None}
+    draft = _parse_arguments(settings)
+    strategy = draft.written(fields.STRATEGY)
+    if isinstance(strategy, type):
+        draft = draft.changed(fields.STRATEGY.to(name_of(strategy)))
     if data is not None:
-        sources["data"] = _path_of(data)
-    if isinstance(model, str | os.PathLike):
-        raw = sources.get("data", sources.get("like"))
-        raw = Path(model) if "visitors" in result else raw
-        sources["model" if _is_pretrained(Path(model), raw) else "artifacts"] = os.fspath(model)
-    elif model is not None:
+        draft = draft.changed(fields.DATA.to(_path_of(data)))
+    if model is not None:
+        draft = draft.changed(_source_of_model(model, draft))
+    return RunRequest(draft, RUN_FILE if data is None else ARGUMENTS)
+
+
+def _parse_arguments(settings: Mapping[str, Any]) -> Draft:
+    """Parse settings among which some sources, such as ``code=``, may stand outside of their table."""
+    tables = config_names(settings)
+    arguments = {name: tables.pop(name, None) for name in (*SITE_SOURCES, "classes")}
+    sources = {name: value for name, value in arguments.items() if value is not None}
+    return Draft(tables).changed(parse_draft({"sources": sources}))
+
+
+def _source_of_model(model: SuggestedModel | str | os.PathLike[str], draft: Draft) -> Draft:
+    """Return the setting for the argument ``model``, which names either a model to build or built artifacts."""
+    if not isinstance(model, str | os.PathLike):
         if not hasattr(model, "folder"):
             raise WrongArgumentError(
                 f"model is a name, a folder with artifacts or the result of suggest_model, not {type(model).__name__}",
                 hint="build the artifacts of your own model first: fedbus artifacts build --model FILE.py:NAME -o DIR",
             )
-        sources["artifacts"] = model.folder
-    return RunRequest(config_names(result), RUN_FILE if data is None else ARGUMENTS)
+        return fields.ARTIFACTS.to(model.folder)
+    if _needs_build(Path(model), draft):
+        return fields.MODEL.to(os.fspath(model))
+    return fields.ARTIFACTS.to(Path(model))
 
 
 def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:
@@ -153,10 +173,17 @@ def _path_of(data: Dataset | str | os.PathLike[str]) -> Path:
     return Path(path) / USERS if (Path(path) / USERS / MANIFEST_NAME).is_file() else Path(path)
 
 
-def _is_pretrained(model: Path, data: str | Path | None) -> bool:
+def _needs_build(model: Path, draft: Draft) -> bool:
     """Return whether ``model`` names a model to build. Without raw data, it has to look like ``OWNER/NAME``."""
     if (artifacts_folder(model) / MANIFEST_NAME).is_file():
         return False
     if str(model) in FITS:
         return True
-    return (data is not None and is_raw(Path(data))) or (len(model.parts) == 2 and not model.parent.exists())
+    if fields.VISITORS in draft:
+        # Visitors need no data, so any folder that is not built is a saved pretrained model.
+        has_raw_input = is_raw(model)
+    else:
+        has_raw_input = is_raw(draft.get(fields.DATA if fields.DATA in draft else fields.SCHEMA))
+    if has_raw_input:
+        return True
+    return len(model.parts) == 2 and not model.parent.exists()

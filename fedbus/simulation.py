@@ -14,6 +14,7 @@ from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
+from fedbus.agents.runtime.run_control.site_lookup import with_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.runtime.run_control.stored_doubts import find_doubts
 from fedbus.agents.tools.analysis.replay import Replay
@@ -50,8 +51,10 @@ class Simulation:
     """
 
     def __init__(self, simulated: SimulatedBus, *, has_updates: bool) -> None:
-        self.name, self.time_shares = simulated.started.run, simulated.time_shares
-        self._bus, self._has_updates = simulated.bus, has_updates
+        self.name = simulated.started.run
+        self.time_shares = simulated.time_shares
+        self._bus = simulated.bus
+        self._has_updates = has_updates
 
     def __repr__(self) -> str:
         return f"<Simulation {self.name}: {self.view.status}>"
@@ -186,8 +189,7 @@ def simulate(
             return request
         if not (isinstance(sites, Mapping) and sites):
             raise WrongArgumentError("a simulation needs the data of each site", hint='sites={"lyon": "lyon.csv"}')
-        chosen = {"users": len(sites), **request.settings, "sites": sorted(sites)}
-        return replace(request, settings=chosen, knows_sites=True)
+        return replace(request, draft=with_sites(request.draft, tuple(sorted(sites))), knows_sites=True)
 
     options = SimulationOptions(
         workers=workers,
@@ -205,7 +207,9 @@ def simulate(
     run = valid_token(name or new_run_name("simulation"))
     with prepared_run(config, settings, data, model, find_sites) as file:
         notices = without_waiting(start_notices(file, is_simulated=True))
-        warn_of(notice for notice in notices if not (own_data and isinstance(notice, DataNotice)))
+        if own_data:
+            notices = [notice for notice in notices if not isinstance(notice, DataNotice)]
+        warn_of(notices)
         if sites and isinstance(file.sources, SiteSources):
             paths = {site: Path(path) for site, path in sites.items()}
             simulated = rehearse(run, file.config, file.sources, paths, options)

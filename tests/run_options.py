@@ -6,10 +6,12 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
+from fedbus.agents.runtime.run_control.counts import convert_counts
+from fedbus.agents.runtime.run_control.resolving import resolve_and_check
+from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.tools.cli.options import given_options
 from fedbus.agents.tools.cli.run_options import print_defaults, request_of
-from fedbus.agents.tools.starting.preparer import RunPreparer, convert_counts
+from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
 from fedbus.run_settings import prepared_run
 
@@ -17,7 +19,7 @@ from fedbus.run_settings import prepared_run
 def config_of_options(**options: Any) -> RunConfig:
     """Return the config for these options, which are named with underscores. The data need not exist."""
     assert len(given_options(options)) == len(options), "an option does not exist"
-    run = resolve_choices(convert_counts(request_of(options).settings))
+    run = resolve_and_check(convert_counts(request_of(options).draft))
     print_defaults(run)
     return run.config
 

@@ -1,11 +1,16 @@
-"""Name the settings that a fit has, and those that it cannot have."""
+"""Apply the rules for the settings of a fit.
+
+A fit is a linear or additive model that the server solves from sums over the users' rows. Nothing is trained or
+averaged, so most settings of a run have no meaning for it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from fedbus.agents.core.rounds.protected_settings import Conflict
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE, RunConfig
@@ -25,7 +30,9 @@ OF_AVERAGING = (
     "stop_at",
 )
 """Settings that steer how weights are trained and averaged. A fit has nothing of the kind to steer."""
-FIXED: dict[str, Any] = {"rounds": MAX_FIT_ROUNDS, "training": {"learning_rate": LEARNING_RATE, "select": "all"}}
+FIXED = Draft().changed(
+    fields.ROUNDS.to(MAX_FIT_ROUNDS), fields.LEARNING_RATE.to(LEARNING_RATE), fields.TRAIN_ON.to("all")
+)
 """The values that every fit has for some of these settings. The others keep their defaults."""
 _DERIVED = ("training.augmentation", "training.batch_size")
 """The beginnings of the paths that fedbus fills in for every run."""
@@ -50,9 +57,8 @@ def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
     }.items():
         if is_set:
             yield f"{model} cannot have {key}", "leave it out"
-    fixed = dict(flat(FIXED))
-    for path, value in flat(
-        config.model_dump(include=set(OF_AVERAGING) - {"strategy_settings"}, exclude_defaults=True)
-    ):
+    fixed = dict(flat(FIXED.as_tables()))
+    chosen = config.model_dump(include=set(OF_AVERAGING) - {"strategy_settings"}, exclude_defaults=True)
+    for path, value in flat(chosen):
         if value != fixed.get(path) and not path.startswith(_DERIVED):
             yield f"{model} comes from sums, so `{all_settings()[path].key}` has no effect", "leave it out"

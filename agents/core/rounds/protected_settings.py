@@ -1,13 +1,18 @@
-"""Apply the rules for the settings of a protected run: which ones conflict, and which ones a later run keeps."""
+"""Apply the rules for the settings of a protected run: which ones conflict, and which ones a later run keeps.
+
+In a protected run, clients mask their updates. *Helpers* are the parties that remove the masks from the sum of a round
+and add noise, so the server never sees a single update.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any
 
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.rounds.privacy_budget import largest_clip_norm
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.fields import field, field_in
 from fedbus.agents.core.schemas.protection import (
     DEFAULT_MIN_USERS,
     DEFAULT_NOISE,
@@ -16,7 +21,6 @@ from fedbus.agents.core.schemas.protection import (
     ProtectionSpec,
 )
 from fedbus.agents.core.schemas.run_config import FEDNOVA, SCAFFOLD, RunConfig
-from fedbus.agents.core.schemas.setting_list import Settings, tables_merged
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy
@@ -24,6 +28,10 @@ from fedbus.bus.errors import FedbusError
 
 Conflict = tuple[str, str]
 """A reason, and what to do."""
+PROTECTION = field(lambda run: run.protection)
+_ENABLED = field_in(PROTECTION, lambda table: table.enabled)
+_EPSILON = field_in(PROTECTION, lambda table: table.epsilon)
+_NOISE = field_in(PROTECTION, lambda table: table.noise)
 
 
 class ProtectionConflictError(FedbusError):
@@ -47,31 +55,33 @@ def check_protection(config: RunConfig, *, knows_users: bool = True) -> None:
     if (spec := config.protection) is None:
         return
     checks = [_inexact_sums, _needs_single_updates, _asynchronous_conflicts]
-    for conflicts in (*checks, *([_impossible_numbers] if knows_users else [])):
+    if knows_users:
+        checks += [_too_few_updates, _impossible_terms, _impossible_norm]
+    for conflicts in checks:
         for reason, hint in conflicts(config, spec):
             raise ProtectionConflictError(reason, hint=hint)
 
 
-def with_changed_protection(earlier: Settings, changes: Settings) -> dict[str, Any]:
+def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
     """Return an earlier run's settings with changes, which can switch its protection off or give it another budget."""
-    before, change = earlier.get("protection"), changes.get("protection")
-    change = {"enabled": True} if change is True else change
-    if not (before and isinstance(change, Mapping)):
-        return tables_merged(earlier, changes)
-    if change.get("enabled") is False:
-        before = {}
-    elif change.get("epsilon") not in (None, before.get("epsilon")):
+    if not earlier.is_on(PROTECTION):
+        return earlier.changed(changes)
+    if changes.written(PROTECTION) is True:
+        changes = changes.changed(_ENABLED.to(True))
+    if changes.written(_ENABLED) is False:
+        earlier = earlier.without(PROTECTION)
+    elif changes.written(_EPSILON) not in (None, earlier.get(_EPSILON)):
         # Another budget determines the noise.
-        before = {name: value for name, value in before.items() if name != "noise"}
-    return tables_merged(earlier, changes) | {"protection": {**before, **change}}
+        earlier = earlier.without(_NOISE)
+    return earlier.changed(changes)
 
 
-def with_same_noise(config: RunConfig, changes: Settings) -> RunConfig:
+def with_same_noise(config: RunConfig, changes: Draft) -> RunConfig:
     """Fix the noise of a fork that has only the remaining rounds, unless its changes set budget or noise.
 
     The remaining rounds would otherwise spend a whole budget. The original run has passed the checks with this noise.
     """
-    change = changes.get("protection", {})
+    change = changes.written(PROTECTION) if PROTECTION in changes else {}
     is_kept = isinstance(change, Mapping) and change.keys() <= {"helpers", "helper_wait_s", "force"}
     if config.protection is None or not is_kept:
         return config
@@ -97,6 +107,7 @@ def with_one_participation(config: RunConfig) -> RunConfig:
 
 
 def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+    """Yield the conflicts of models that are solved from sums, which must be exact."""
     if config.has_class_sums and (spec.noise != 0 or spec.adaptive_clipping):
         yield (
             "class sums cannot have noise or clipping: noise would drown the few answers of a round",
@@ -111,7 +122,9 @@ def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]
 
 
 def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
-    training, strategy = config.training, config.strategy
+    """Yield the conflicts of methods that need to know something about each user."""
+    training = config.training
+    strategy = config.strategy
     other = "use `strategy=fedavg`, anchored, fedavgm, fedadagrad, fedadam or fedyogi"
     if strategy == SCAFFOLD:
         yield "`strategy=scaffold` keeps a state for each user on the server, which would reveal their updates", other
@@ -152,19 +165,32 @@ def _asynchronous_conflicts(config: RunConfig, spec: ProtectionSpec) -> Iterator
         yield "all updates of a sum need the same largest norm, also stale ones", "omit `protection.adaptive_clipping`"
 
 
-def _impossible_numbers(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
-    updates, stragglers = config.round_updates, config.training.stragglers
+def _too_few_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+    updates = config.round_updates
+    stragglers = config.training.stragglers
     if stragglers is not None and stragglers.drop:
-        updates = min(updates, config.selected_users - int(stragglers.fraction * config.selected_users + 0.5))
-    if updates < spec.min_users:
-        users = f"more `{'sites' if config.sites else 'visitors.places' if config.visitors else 'users'}`"
-        more = "a larger `asynchronous.buffer`" if config.asynchronous and config.asynchronous.buffer else users
-        yield (
-            f"a round has {number_of(updates, 'updates')}, and helpers reveal no sum of fewer than {spec.min_users}",
-            f"use {more}"
-            if config.visitors
-            else f"use {more} or a larger `fraction`; a smaller `protection.min_users` hides each update among fewer",
-        )
+        dropped = int(stragglers.fraction * config.selected_users + 0.5)
+        updates = min(updates, config.selected_users - dropped)
+    if updates >= spec.min_users:
+        return
+    hint = f"use {_way_to_more_updates(config)}"
+    if not config.visitors:
+        hint += " or a larger `fraction`; a smaller `protection.min_users` hides each update among fewer"
+    yield f"a round has {number_of(updates, 'updates')}, and helpers reveal no sum of fewer than {spec.min_users}", hint
+
+
+def _way_to_more_updates(config: RunConfig) -> str:
+    if config.asynchronous and config.asynchronous.buffer:
+        return "a larger `asynchronous.buffer`"
+    if config.sites:
+        return "more `sites`"
+    if config.visitors:
+        return "more `visitors.places`"
+    return "more `users`"
+
+
+def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+    """Yield the conflicts of what helpers would promise: the noise, the participations and the size of a sum."""
     terms = terms_of(config)
     if terms.max_participations == 0:
         yield (
@@ -184,6 +210,9 @@ def _impossible_numbers(config: RunConfig, spec: ProtectionSpec) -> Iterator[Con
         )
     if terms.noise > MAX_NOISE:
         yield f"this budget needs a noise above {MAX_NOISE:,.0f}", "use a larger `protection.epsilon` or fewer `rounds`"
+
+
+def _impossible_norm(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
     assert config.clip_norm is not None
     largest = largest_clip_norm(config)
     if not MIN_CLIP_NORM <= config.clip_norm <= largest:

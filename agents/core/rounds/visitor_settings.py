@@ -1,46 +1,63 @@
-"""Complete the settings of a run with visitors, and name those that cannot work in it."""
+"""Apply the rules for the settings of a run with visitors.
+
+A visitor is anybody who opens a web page that trains. Visitors have no names, so a round has a number of *places*,
+which count as the run's users. A *period* closes a round after some time, although places are still free.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any
 
 from fedbus.agents.core.rounds.protected_settings import Conflict
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import FEDNOVA, QuorumSpec, RunConfig
-from fedbus.agents.core.schemas.setting_list import Settings, tables_merged
 
 PERIOD_QUORUM = 2
 """Fewest visitors with whom a period ends by default. The model of a single one shows its update to everybody."""
 
 
-def with_places(settings: Settings, earlier: RunConfig | None = None) -> dict[str, Any]:
+def with_places(draft: Draft, earlier: RunConfig | None = None) -> Draft:
     """Return settings, or changes to an ``earlier`` run, with a user for each place and with the visitors' period."""
-    result, table = dict(settings), settings.get("visitors", {})
-    before = earlier.visitors.places if earlier and earlier.visitors else None
-    if not isinstance(table, Mapping) or type(places := table.get("places", before)) is not int or places < 1:
-        return result
-    if isinstance(period := result.get("asynchronous"), Mapping) and period.keys() == {"period_s"}:
-        result["visitors"] = table = {**table, **result.pop("asynchronous")}
-    quorum = {"quorum": {"fraction": min(1.0, PERIOD_QUORUM / places)}} if table.get("period_s") else {}
-    return tables_merged({"users": places, **quorum}, result)
+    places = _places(draft, earlier)
+    if places is None:
+        return draft
+    if fields.ASYNCHRONOUS_PERIOD in draft and len(draft.table(fields.ASYNCHRONOUS)) == 1:
+        # The option --period serves both asynchronous runs and visitors.
+        draft = draft.moved(fields.ASYNCHRONOUS_PERIOD, fields.VISITOR_PERIOD).without(fields.ASYNCHRONOUS)
+    if draft.is_on(fields.VISITOR_PERIOD):
+        draft = draft.with_defaults(fields.QUORUM_FRACTION.to(min(1.0, PERIOD_QUORUM / places)))
+    return draft.with_defaults(fields.USERS.to(places))
+
+
+def _places(draft: Draft, earlier: RunConfig | None) -> int | None:
+    """Return the number of places, or None if the run has none or they are not a positive whole number."""
+    if fields.PLACES in draft:
+        places = draft.written(fields.PLACES)
+        return places if type(places) is int and places >= 1 else None
+    replaces_table = fields.VISITORS in draft and not isinstance(draft.written(fields.VISITORS), Mapping)
+    if earlier and earlier.visitors and not replaces_table:
+        return earlier.visitors.places
+    return None
 
 
 def visitor_conflicts(config: RunConfig) -> Iterator[Conflict]:
     """Yield the reason and the remedy for each setting that cannot work with visitors."""
     if config.visitors is None:
         return
-    training, quorum, usual = config.training, config.quorum, QuorumSpec()
-    waits, simulated = "a round waits as long as it takes", "it is an experiment with simulated users"
-    places, labels = "`visitors.places` is the size of a round", "visitors label their own examples"
+    waits = "a round waits as long as it takes"
+    simulated = "it is an experiment with simulated users"
+    places = "`visitors.places` is the size of a round"
+    labels = "visitors label their own examples"
     for key, is_set, why in (
         ("`sites`", config.sites, "sites and visitors need separate runs"),
         ("`users`", config.users != config.visitors.places, places),
         ("`fraction`", config.fraction < 1, places),
         ("`asynchronous.buffer` or stale updates", config.asynchronous, places),
-        ("`quorum.extensions`", quorum.extensions != usual.extensions, waits),
+        ("`quorum.extensions`", config.quorum.extensions != QuorumSpec().extensions, waits),
         ("`attack`", config.attack, simulated),
-        ("`training.stragglers.fraction`", training.stragglers, simulated),
+        ("`training.stragglers.fraction`", config.training.stragglers, simulated),
         ("`held_back`", config.held_back, simulated),
         ("`labelling.provider`", config.labelling.provider != "truth", labels),
         ("`labelling.error_rate`", config.labelling.error_rate, labels),

@@ -26,6 +26,9 @@ from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, 
 
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
+LabelSource = Literal["truth", "model", "recorded", "openai"]
+Corrections = Literal["exact", "fast"]
+NormAction = Literal["refuse", "clip"]
 DEFAULT_BATCH_SIZE = 10
 MAX_ROUNDS = 10_000
 """Most rounds of a run that has a last round."""
@@ -66,7 +69,7 @@ class LabellingSpec(Frozen):
     # ``_is_classifier`` has to see the default of ``model`` too.
     model_config = ConfigDict(validate_default=True)
 
-    provider: Literal["truth", "model", "recorded", "openai"] = setting(
+    provider: LabelSource = setting(
         "truth",
         "Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier on the "
         "labeller's machine), recorded (a file) or openai (a vision model behind an API).",
@@ -297,7 +300,7 @@ class TrainingSpec(LocalMethods):
     stragglers: StragglerSpec | None = setting(
         None, "Slow clients that train only some of the epochs.", group="Experiments"
     )
-    corrections: Literal["exact", "fast"] = setting(
+    corrections: Corrections = setting(
         "exact",
         "How a ViT trains on misclassified images: exact or fast. With fast, an image weighs as much as all its "
         "copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step.",
@@ -470,7 +473,7 @@ class RunConfig(Frozen):
         group="Aggregation",
         always_stored=True,
     )
-    over_norm: Literal["refuse", "clip"] = setting(
+    over_norm: NormAction = setting(
         "refuse",
         "Treatment of updates above the largest allowed norm: reject, or clip (scale down to that norm).",
         group="Aggregation",

@@ -107,7 +107,7 @@ class SourcesSpec(Frozen):
     )
 
 
-class _RunWithSources(RunConfig, defer_build=True):
+class RunWithSources(RunConfig, defer_build=True):
     """All that a run file can set. Only its fields are read, so pydantic need not build a validator."""
 
     sources: SourcesSpec = setting(SourcesSpec(), "Files with the data and the model.", group="Data and model")
@@ -208,7 +208,7 @@ class Setting(Declaration):
 @functools.cache
 def all_settings() -> Mapping[str, Setting]:
     """Return all settings and tables by path. Those of a table come before those of the tables in it."""
-    return {each.path: each for each in _settings_of(_RunWithSources, None)}
+    return {each.path: each for each in _settings_of(RunWithSources, None)}
 
 
 def settings_with_options() -> list[Setting]:

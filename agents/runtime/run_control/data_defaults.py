@@ -1,23 +1,22 @@
-"""Choose what a run needs if its operator or its settings name only a dataset: a model, and the users' examples."""
+"""Choose the defaults that follow from a prepared dataset: its partition among simulated users, and a model for it.
+
+The preparation of a run and the dashboard's form call this when the operator names only the data. *Artifacts* are the
+files of a trainable model. A *suggested* model is a small one that fedbus builds for the form of the data.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pydantic import ValidationError
-
-from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.rounds.settings import check_methods
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting_list import all_settings, tables_merged
+from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_checks import check_form
 from fedbus.agents.runtime.run_control.run_sources import RunSources
@@ -47,9 +46,9 @@ class UserExamples(NamedTuple):
     partition: str
 
     def __str__(self) -> str:
-        each = f"up to {self.examples}" if self.partition == BY_USER else f"{self.examples}"
+        count = f"up to {self.examples}" if self.partition == BY_USER else f"{self.examples}"
         options = f"`users={self.users}` `examples_per_user={self.examples}` `sources.partition={self.partition}`"
-        return f"{number_of(self.users, 'users')} with {each} examples each ({options})"
+        return f"{number_of(self.users, 'users')} with {count} examples each ({options})"
 
     def by_path(self) -> dict[str, Any]:
         """Return the three values by the paths of their settings."""
@@ -66,7 +65,8 @@ def partition_for(
     """
     total = len(dataset.images)
     owned = Counter(entry.user for entry in dataset.images)
-    if None not in owned and len(owned) > 1 and partition in (None, BY_USER):
+    has_owners = None not in owned and len(owned) > 1
+    if has_owners and partition in (None, BY_USER):
         largest = min(max(owned.values()), MAX_IMAGES_PER_USER)
         return UserExamples(users or min(len(owned), DEFAULT_USERS), examples or largest, BY_USER)
     examples = examples or min(DEFAULT_EXAMPLES, max(1, total // (users or FEW_USERS)))
@@ -81,10 +81,13 @@ def users_in(dataset: DatasetManifest) -> set[str]:
 
 def without_held_out(users: int, dataset: DatasetManifest, data: Path) -> int:
     """Return the number of users who can train, if ``users`` also counts those held out beside ``data``."""
-    owners, beside = users_in(dataset), RunSources(users=data).evaluated_on / MANIFEST_NAME
-    if 0 < len(owners) < users and beside.is_file() and users <= len(owners | users_in(read_manifest(beside))):
-        return len(owners)
-    return users
+    owners = users_in(dataset)
+    held_out_manifest = RunSources(users=data).evaluated_on / MANIFEST_NAME
+    needs_more_owners = 0 < len(owners) < users
+    if not needs_more_owners or not held_out_manifest.is_file():
+        return users
+    all_owners = owners | users_in(read_manifest(held_out_manifest))
+    return len(owners) if users <= len(all_owners) else users
 
 
 def ensure_artifacts(
@@ -121,7 +124,7 @@ def ensure_artifacts(
         report(describe_suggested(built, data, folder)[0])
         return folder
     if (folder / MANIFEST_NAME).exists():
-        manifest = _earlier(folder)
+        manifest = _earlier_manifest(folder)
         if fits(manifest, dataset):
             report(f"{data} does not fit the default model, so {folder} is trained: {manifest.name}")
             return folder
@@ -144,25 +147,11 @@ def fits(manifest: ArtifactManifest, dataset: DatasetManifest) -> bool:
     return (form_of(model), model.classes, quantity) == (dataset.form, dataset.classes, quantity_of(dataset))
 
 
-def _earlier(folder: Path) -> ArtifactManifest:
+def _earlier_manifest(folder: Path) -> ArtifactManifest:
     try:
         return load_manifest(folder, verify=False)
     except ManifestError as error:
         raise ExportError(error.message, hint="pass `sources.artifacts`, or remove that folder") from None
-
-
-def check_before_data(settings: Mapping[str, Any]) -> None:
-    """Refuse what cannot work in a protected run, before data are prepared or a model is built.
-
-    Invalid values are refused later, with the other settings.
-
-    Raises:
-        ProtectionConflictError: a setting needs single updates.
-    """
-    own = {name: value for name, value in settings.items() if name not in ("sources", "users", "quorum", "devices")}
-    needed = {"training": {"augmentation": default_augmentation().model_dump()}}
-    with suppress(ValidationError):
-        check_protection(RunConfig.model_validate(tables_merged(needed, own)), knows_users=False)
 
 
 def check_model(config: RunConfig, sources: RunSources) -> None:

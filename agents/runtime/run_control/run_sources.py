@@ -11,6 +11,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.rounds.settings import check_methods
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import ForkedFrom
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import UserShard
@@ -89,6 +90,13 @@ class RunObjects(BaseModel):
     artifacts: ObjectName
     base_model: ObjectName
     forked_from: ForkedFrom | None = Field(default=None, exclude_if=lambda origin: origin is None)
+
+
+def objects_of(started: RunStarted) -> RunObjects:
+    """Return the names of a run's data and model in the object store."""
+    return RunObjects(
+        dataset=started.dataset.name, artifacts=started.artifacts.name, base_model=started.base_model.name
+    )
 
 
 @dataclass(frozen=True)

@@ -10,11 +10,12 @@ import asyncio
 import contextlib
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any, Protocol, runtime_checkable
+from typing import Protocol, runtime_checkable
 
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
 from fedbus.agents.core.schemas.real_users import SiteState
-from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import expired_sites, invited_sites
@@ -67,16 +68,20 @@ def _is_known(state: SiteState) -> bool:
     return state != SiteState(site=state.site, state="away")
 
 
-async def with_invited(bus: Bus | SiteDirectory, settings: Settings) -> dict[str, Any]:
+async def with_invited(bus: Bus | SiteDirectory, draft: Draft) -> Draft:
     """Return a run's settings with sorted names as ``sites``, and their number as ``users``. Other runs pass.
 
     Raises:
         WrongUsageError: a site has no valid invitation.
     """
-    if not (given := settings.get("sites")):
-        return dict(settings)
-    sites = list(await invited_names(bus, given))
-    return {"users": len(sites), **settings, "sites": sites}
+    if not draft.is_on(fields.SITES):
+        return draft
+    return with_sites(draft, await invited_names(bus, draft.written(fields.SITES)))
+
+
+def with_sites(draft: Draft, sites: tuple[str, ...]) -> Draft:
+    """Return a run's settings with the final names of its sites, each of which is one user."""
+    return draft.with_defaults(fields.USERS.to(len(sites))).changed(fields.SITES.to(sites))
 
 
 async def invited_names(bus: Bus | SiteDirectory, written: object) -> tuple[str, ...]:

@@ -52,12 +52,11 @@ from fedbus.agents.tools.cli.shared_options import Threads
 from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
-from fedbus.agents.tools.starting.preparer import RunPreparer, check_sources
+from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import ENCODING
-from fedbus.agents.tools.starting.request import (
-    DEMO,
-)
+from fedbus.agents.tools.starting.request import DEMO
+from fedbus.agents.tools.starting.server_run import check_sources
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import running_system
@@ -114,13 +113,14 @@ def demo(
     continues.
     """
     request = request_of(options, conventions=DEMO)
-    settings, data, model = request.settings, options["data"], options["model"]
+    data, model = options["data"], options["model"]
     check_sources(request)
     if data is not None and not data.exists():
         raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
-    labelling = check_labeller(settings)
+    labelling = check_labeller(request.draft)
     # Each tab would hold a copy of a pretrained model, so a single one uses all cores.
-    mix = given_clients(clients) if clients else default_clients(browsers=1 if model else 2)
+    browsers = 1 if model else 2
+    mix = given_clients(clients) if clients else default_clients(browsers)
     if model and mix == ClientMix(browser=1):
         threads = threads or available_cores()
     if mix.browser:
@@ -128,7 +128,7 @@ def demo(
         check_page()
     configure("demo")
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
-    with demo_folder(out, settings) as (run, out, continues):
+    with demo_folder(out, request.draft.as_tables()) as (run, out, continues):
         check_report_outputs(out)
         check_recording_output(out / RECORDING)
         check_model_outputs(out)
@@ -139,9 +139,9 @@ def demo(
         def announce(file: PreparedRun) -> None:
             print_defaults(file)
             print_notices(without_waiting(start_notices(file)))
-            if not continues and (
-                expected := expected_time(file.config, file.files, mix, labels_held_out=labels_held_out)
-            ):
+            if continues:
+                return
+            if expected := expected_time(file.config, file.files, mix, labels_held_out=labels_held_out):
                 _print(expected)
 
         file = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, announce)
@@ -188,11 +188,9 @@ def written_models(view: RunView) -> dict[Path, tuple[int, str]]:
     is_worse = view.best is not None and view.best.round == 0
     rank = "the best that was trained" if is_worse else "the best one"
     models = {Path(): (best.round, f"the model of round {best.round}, {rank}")}
-    return (
-        models
-        if best.round == newest
-        else models | {Path(NEWEST_FOLDER): (newest, f"the newest model (round {newest})")}
-    )
+    if best.round != newest:
+        models[Path(NEWEST_FOLDER)] = (newest, f"the newest model (round {newest})")
+    return models
 
 
 async def _demo(
@@ -257,8 +255,8 @@ async def _write_model(bus: Bus, started: RunStarted, number: int, out: Path, fo
 async def _record(bus: Bus, view: RunView, path: Path) -> None:
     """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
     assert view.started is not None
-    each = encoded_size(view.started.config.encoding, view.started.base_model.size // 4)
-    size = each * sum(round_.submitted for round_ in view.rounds.values())
+    update_size = encoded_size(view.started.config.encoding, view.started.base_model.size // 4)
+    size = update_size * sum(round_.submitted for round_ in view.rounds.values())
     is_large = size > MOST_RECORDED_BYTES
     with busy_with(f"writing {path.name}"):
         await record_run(bus, view.run, path, include="summary" if is_large else "replay")

@@ -1,4 +1,8 @@
-"""Read the request for a run from the options of a command, and print what its operator has to know."""
+"""Prepare a run from the command line, in the same way for ``run start``, ``simulate``, ``demo`` and others.
+
+The settings come from options, from the run file of ``--config``, or from the earlier run of ``--from``. The choices
+that the preparation makes are printed.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +14,15 @@ import typer
 from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.labeller.costs import shutdown_notice
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.from_run import Successor, successor_of, with_sites_of
+from fedbus.agents.runtime.run_control.counts import convert_counts
+from fedbus.agents.runtime.run_control.from_run import Successor, successor_with, with_sites_of
+from fedbus.agents.runtime.run_control.parsing import with_masks_expanded
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.tools.cli.command_groups import spelled
@@ -23,7 +30,7 @@ from fedbus.agents.tools.cli.console import console, print_notice, print_progres
 from fedbus.agents.tools.cli.options import given_options, given_settings
 from fedbus.agents.tools.cli.run_source import round_choice
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
-from fedbus.agents.tools.starting.preparer import RunPreparer, convert_counts
+from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import (
     OPTIONS,
     RUN_FILE,
@@ -70,11 +77,11 @@ def request_of(
             # It would be unclear which of the two values applies.
             raise typer.BadParameter(f"{setting.option} belongs in the file of --config")
         return RunRequest.from_file(config_file)
-    settings = given_settings(options)
-    check_labeller(settings)
-    if settings.get("training", {}).get("stragglers", {}).keys() == {"drop"}:
+    draft = Draft(given_settings(options))
+    check_labeller(draft)
+    if fields.STRAGGLERS in draft and fields.STRAGGLER_FRACTION not in draft:
         raise typer.BadParameter("--drop-stragglers needs --stragglers")
-    return RunRequest(settings, conventions)
+    return RunRequest(draft, conventions)
 
 
 def prepare_in_terminal(request: RunRequest) -> PreparedRun:
@@ -96,16 +103,17 @@ async def successor_of_options(
     bus: EventBus, earlier: RunStarted, choice: RoundChoice, options: Mapping[str, Any]
 ) -> Successor:
     """Return the run that starts from a model of an earlier one, with the changes that the options describe."""
-    changes = await with_sites_of(bus, earlier, given_settings(options))
-    new = await successor_of(bus, earlier, choice, convert_counts(changes, earlier.config.users))
-    print_defaults(new.file)
-    return new
+    changes = await with_sites_of(bus, earlier, Draft(given_settings(options)))
+    changes = convert_counts(changes, earlier.config.users)
+    successor = await successor_with(bus, earlier, choice, with_masks_expanded(changes))
+    print_defaults(successor.file)
+    return successor
 
 
-def check_labeller(settings: Settings) -> LabellingSpec:
+def check_labeller(draft: Draft) -> LabellingSpec:
     """Return the labelling of a new run. Raise ``typer.BadParameter`` if the labeller lacks its model."""
     try:
-        return LabellingSpec.model_validate(settings.get("labelling", {}))
+        return LabellingSpec.model_validate(draft.table(fields.LABELLING))
     except ValidationError as error:
         raise typer.BadParameter(describe_error(error), param_hint="'--labeller'") from None
 
@@ -113,7 +121,8 @@ def check_labeller(settings: Settings) -> LabellingSpec:
 def print_notices(notices: Iterable[Notice]) -> None:
     """Print the notices of a run that is about to start, with the warnings in yellow."""
     for notice in notices:
-        (print_notice if notice.is_warning else print_progress)(spelled(notice.text))
+        show = print_notice if notice.is_warning else print_progress
+        show(spelled(notice.text))
 
 
 def print_defaults(file: PreparedRun) -> None:
@@ -121,5 +130,7 @@ def print_defaults(file: PreparedRun) -> None:
     labelling = file.config.labelling
     if file.note:
         console.print(spelled(file.note), soft_wrap=True)
-    if labelling.provider == "openai" and (notice := shutdown_notice(labelling.model, LabellerSettings())):
+    if labelling.provider != "openai":
+        return
+    if notice := shutdown_notice(labelling.model, LabellerSettings()):
         typer.echo(f"{notice} (--label-model)", err=True)

@@ -1,4 +1,7 @@
-"""``fedbus run start`` and ``fedbus round start``."""
+"""Start work on a running fedbus: a run with ``fedbus run start``, or one of its rounds with ``fedbus round start``.
+
+The operator reaches the broker directly. A *researcher* reaches only the gateway, and may start runs at invited sites.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +12,9 @@ from typing import Annotated, Any
 
 import typer
 
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.events import RoundStarted
+from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.location import EDGE_FILE
 from fedbus.agents.runtime.run_control.from_run import Successor
@@ -81,15 +85,22 @@ def run_start(
     if from_run:
         asyncio.run(_start_from(options, run, from_run, choice, start_round))
         return
-    for site in options["site"] or ():
-        if site.stem == str(site) and not (site.is_file() or (site / EDGE_FILE).exists()):
-            raise typer.BadParameter(f"--site takes the file of an edge site; for invited sites, use --sites {site}")
+    for edge in options["site"] or ():
+        _check_is_edge_file(edge)
     request = request_of(options, config_file)
-    if researchers_address() and not request.settings.get("sites"):
+    has_sites = request.draft.is_on(fields.SITES)
+    if researchers_address() and not has_sites:
         raise typer.BadParameter("a researcher starts only runs at sites; add --sites")
-    if is_raw(request.source("data")) or request.settings.get("sites") or "visitors" in request.settings:
+    if is_raw(request.source(fields.DATA)) or has_sites or fields.VISITORS in request.draft:
         request = asyncio.run(_checked(run, request))
     asyncio.run(_run_start(run, prepare_in_terminal(request), start_round))
+
+
+def _check_is_edge_file(path: Path) -> None:
+    """Refuse a bare name for ``--site``, which is easily confused with ``--sites``."""
+    is_bare_name = path.stem == str(path)
+    if is_bare_name and not (path.is_file() or (path / EDGE_FILE).exists()):
+        raise typer.BadParameter(f"--site takes the file of an edge site; for invited sites, use --sites {path}")
 
 
 async def _checked(run: str, request: RunRequest) -> RunRequest:
@@ -109,37 +120,22 @@ async def _start_from(
     options: Mapping[str, Any], run: str, from_run: str, choice: RoundChoice, start_round: bool
 ) -> None:
     async with reached("cli", writes=True) as bus:
-        new = await successor_of_options(bus, await find_run(bus, from_run), choice, options)
-        await _begin(bus, run, new.file, start_round, successor=new)
+        successor = await successor_of_options(bus, await find_run(bus, from_run), choice, options)
+        await _begin(bus, run, successor.file, start_round, successor=successor)
 
 
 async def _begin(
     bus: EventBus, run: str, file: PreparedRun, start_round: bool, *, successor: Successor | None = None
 ) -> None:
-    file, on_noise = await with_needed_noise(bus, file)
+    """Start a prepared run, and print what it is and what to do next."""
+    file, noise_notices = await with_needed_noise(bus, file)
     config = file.config
-    print_notices(on_noise + await start_notices(file, bus.objects))
+    print_notices(noise_notices + await start_notices(file, bus.objects))
     started = await begin_run(bus, run, config, file.sources, first_round=start_round)
     if successor:
-        if successor.warning:
-            errors.print(successor.warning, soft_wrap=True)
-        console.print(f"{run} starts from {successor}", soft_wrap=True)
-        for note in successor.notes:
-            console.print(note, soft_wrap=True)
-        if (ended := await end_of(bus, successor.run)) and ended.status == "failed":
-            errors.print(
-                f"{run} has the settings of {successor.run} except for your changes, and {successor.run} failed: "
-                f"{ended.reason}",
-                soft_wrap=True,
-            )
-    at_edges = 0 if config.sites else await users_at_edges(bus, started)
-    simulated = 0 if config.has_real_users else config.users - at_edges
-    users = [f"{number_of(simulated, 'users')} with {examples_per_user(started)} each"] if simulated else []
-    users += [f"{number_of(at_edges, 'users')} at edge sites"] if at_edges else []
-    users += [f"{number_of(len(config.sites), 'sites')} ({', '.join(config.sites)})"] if config.sites else []
-    users += [f"{number_of(config.users, 'visitors')} in a round"] if config.visitors else []
+        await _print_origin(bus, run, successor)
     method = f"{config.fit} model from sums" if config.fit else config.strategy
-    console.print(f"{run}: {' and '.join(users)}, {config.rounds_in_words}, {method}")
+    console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
     if config.visitors:
         console.print(
             f"get a link and HTML for visitors with: fedbus token create --role train --run {run} "
@@ -151,6 +147,38 @@ async def _begin(
     else:
         console.print(f"start its first round with: fedbus round start {run}")
     await _report_if_stalled(bus, run)
+
+
+async def _print_origin(bus: EventBus, run: str, successor: Successor) -> None:
+    """Print the model of an earlier run from which a run starts, and any reason to doubt it."""
+    if successor.warning:
+        errors.print(successor.warning, soft_wrap=True)
+    console.print(f"{run} starts from {successor}", soft_wrap=True)
+    for note in successor.notes:
+        console.print(note, soft_wrap=True)
+    ended = await end_of(bus, successor.run)
+    if ended and ended.status == "failed":
+        errors.print(
+            f"{run} has the settings of {successor.run} except for your changes, and {successor.run} failed: "
+            f"{ended.reason}",
+            soft_wrap=True,
+        )
+
+
+async def _describe_users(bus: EventBus, started: RunStarted) -> str:
+    config = started.config
+    if config.sites:
+        return f"{number_of(len(config.sites), 'sites')} ({', '.join(config.sites)})"
+    if config.visitors:
+        return f"{number_of(config.users, 'visitors')} in a round"
+    at_edges = await users_at_edges(bus, started)
+    simulated = config.users - at_edges
+    groups = []
+    if simulated:
+        groups.append(f"{number_of(simulated, 'users')} with {examples_per_user(started)} each")
+    if at_edges:
+        groups.append(f"{number_of(at_edges, 'users')} at edge sites")
+    return " and ".join(groups)
 
 
 async def _report_if_stalled(bus: EventBus, run: str) -> None:

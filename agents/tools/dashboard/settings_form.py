@@ -1,6 +1,8 @@
-"""Describe and read the dashboard's form for a new run, and return the equivalent command and run file.
+"""Translate between the settings of a run and the dashboard's form for a new run.
 
 The form has a field for each setting that has an option, except those with paths. All its values are texts.
+``fields`` describes it to the page, and ``read_form`` turns the entered texts into a run. ``as_command`` and
+``as_file`` show how to start the same run from a terminal.
 """
 
 from __future__ import annotations
@@ -16,11 +18,12 @@ from typing import Any, Literal
 from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.fields import ARTIFACTS, DATA
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.setting_list import (
     Setting,
-    Settings,
     all_settings,
     flat,
     nested,
@@ -30,16 +33,14 @@ from fedbus.agents.core.schemas.setting_list import (
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, UserExamples, manifest_in, partition_for
 from fedbus.agents.runtime.run_control.data_notices import unused_in
-from fedbus.agents.runtime.run_control.run_file import PreparedRun, RunFileError, objects_of, resolve_choices
+from fedbus.agents.runtime.run_control.parsing import RunFileError
+from fedbus.agents.runtime.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
-from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources, objects_of
 from fedbus.agents.runtime.run_control.run_toml import settings_toml
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.recommended import Recommendation, recommended_settings
-from fedbus.agents.tools.starting.request import (
-    FORM,
-    RunRequest,
-)
+from fedbus.agents.tools.starting.request import FORM, RunRequest
 from fedbus.artifacts.manifest import MANIFEST_NAME as ARTIFACTS_MANIFEST
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
@@ -118,28 +119,29 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
     Raises:
         DatasetError: ``basis`` names a folder without a dataset.
     """
-    settings = [each for each in settings_with_options() if not each.why_no_form]
-    settings.sort(key=lambda each: (not each.first_screen, each.first_screen))
+    settings = [setting for setting in settings_with_options() if not setting.why_no_form]
+    settings.sort(key=lambda setting: (not setting.first_screen, setting.first_screen))
     if isinstance(basis, RunStarted):
         config = basis.config.model_dump(mode="json")
         values = {**dict(flat(config)), **config}
-        return tuple(_field(each, values) for each in settings if each.path not in PARTITION_PATHS)
+        return tuple(_field(setting, values) for setting in settings if setting.path not in PARTITION_PATHS)
     if basis is None:
-        return tuple(_field(each, {}) for each in settings)
+        return tuple(_field(setting, {}) for setting in settings)
     manifest = manifest_in(basis.users)
     values = partition_for(manifest).by_path() | _option_defaults(basis)
     if isinstance(basis, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
-    has_copies = manifest.image is not None
-    return tuple(_field(each, values) for each in settings if has_copies or each.path != "training.augmentations")
+    if manifest.image is None:
+        settings = [setting for setting in settings if setting.path != "training.augmentations"]
+    return tuple(_field(setting, values) for setting in settings)
 
 
 def recommendations(basis: Basis) -> list[Recommendation]:
     """Return the values that ``fedbus demo`` would choose for uploaded data and their model, which the form offers."""
     if not isinstance(basis, RunSources) or not (basis.artifacts / ARTIFACTS_MANIFEST).is_file():
         return []
-    return recommended_settings({}, basis.users, basis.artifacts)
+    return recommended_settings(Draft(), basis.users, basis.artifacts)
 
 
 def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
@@ -160,7 +162,11 @@ def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
     if choices and value not in choices:
         # Such a default is by-user, a class of the operator, or empty if the model decides.
         choices = (value, *choices)
-    kind: Any = "choice" if choices else "number" if setting.value_type in (int, float) else "text"
+    kind: Literal["number", "choice", "text"] = "text"
+    if choices:
+        kind = "choice"
+    elif setting.value_type in (int, float):
+        kind = "number"
     is_folded = not setting.first_screen
     return Field(
         setting.path, setting.option, setting.label, help_text, value, kind, choices, is_folded, setting.group or ""
@@ -198,24 +204,19 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
     """
     try:
         shown = fields(basis)
-        known = (*shown, BEGINS_WITH) if isinstance(basis, RunStarted) else shown
-        if unknown := sorted(texts.keys() - {field.name for field in known}):
+        accepted = (*shown, BEGINS_WITH) if isinstance(basis, RunStarted) else shown
+        if unknown := sorted(texts.keys() - {field.name for field in accepted}):
             return FormResult(None, {unknown[0]: "there is no such setting"})
-        entered = _entered(shown, texts)
+        choices = {}
         if isinstance(basis, RunStarted):
-            # Only changes count, because some of the earlier run's settings have to change with them. Entered settings
-            # of a strategy always count, because they can be the same for another strategy.
-            always = texts.keys() & {"strategy_settings"}
-            entered = {field: text for field, text in entered.items() if text != field.value or field.name in always}
+            # None removes a table that the earlier run may have had.
             choices = nested(dict.fromkeys(_unused_tables(shown, texts)))
-        else:
-            entered, choices = {field: text for field, text in entered.items() if text}, {}
-        for field, text in entered.items():
+        for field, text in _chosen(shown, texts, basis).items():
             try:
                 choices = tables_merged(choices, _choice(field, text))
             except ValueError as error:
                 return FormResult(None, {field.name: str(error).replace(field.option, "this field")})
-        return FormResult(_run_of_form(choices, basis or RunSources()))
+        return FormResult(_run_of_form(Draft(choices), basis or RunSources()))
     except PartitionError as error:
         return FormResult(None, {"users": error.message})
     except RunFileError as error:
@@ -225,15 +226,30 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
         return FormResult(None, {"": f"{error.message} ({error.hint})" if error.hint else error.message})
 
 
-def _run_of_form(choices: Settings, basis: RunStarted | RunSources) -> PreparedRun:
+def _chosen(shown: Sequence[Field], texts: Mapping[str, str], basis: Basis) -> dict[Field, str]:
+    """Return the texts that become settings."""
+    entered = _entered(shown, texts)
+    if not isinstance(basis, RunStarted):
+        return {field: text for field, text in entered.items() if text}
+    # Only changes count, because some of the earlier run's settings have to change with them. Entered settings of a
+    # strategy always count, because they can be the same for another strategy.
+    always = texts.keys() & {"strategy_settings"}
+    changes = {}
+    for field, text in entered.items():
+        if text != field.value or field.name in always:
+            changes[field] = text
+    return changes
+
+
+def _run_of_form(draft: Draft, basis: RunStarted | RunSources) -> PreparedRun:
     """Return the run with these settings, after a check that its data can be partitioned."""
     if isinstance(basis, RunStarted):
-        return resolve_choices({**choices, "objects": objects_of(basis).model_dump()}, earlier=basis.config)
-    settings = tables_merged(choices, {"sources": {"artifacts": basis.artifacts, "data": basis.users}})
-    run = RunPreparer().prepare(RunRequest(settings, FORM))
-    config, scheme = run.config, choices["sources"]["partition"]
+        return resolve_and_check(draft.changed(STORED_OBJECTS.to(objects_of(basis))), earlier=basis.config)
+    draft = draft.changed(ARTIFACTS.to(basis.artifacts), DATA.to(basis.users))
+    run = RunPreparer().prepare(RunRequest(draft, FORM))
+    config = run.config
     # The run's notices reuse this result, so the gateway's event loop does not partition the data.
-    unused_in(basis.users, UserExamples(config.users, config.images_per_user, scheme), config.seed)
+    unused_in(basis.users, UserExamples(config.users, config.images_per_user, run.files.partition), config.seed)
     return run
 
 
@@ -244,7 +260,9 @@ def _choice(field: Field, text: str) -> dict[str, Any]:
         ValueError: the entries of a repeated setting cannot be read.
     """
     setting = all_settings()[field.name]
-    value = setting.parse(shlex.split(text) if setting.is_repeated else text) if text else None
+    if not text:
+        return nested({field.name: None})
+    value = setting.parse(shlex.split(text) if setting.is_repeated else text)
     if isinstance(value, dict):
         # Entries that were deleted from the field must not come back from the earlier run.
         value = dict.fromkeys(setting.parse(shlex.split(field.value))) | value
@@ -260,33 +278,43 @@ def _entered(shown: Sequence[Field], texts: Mapping[str, str]) -> dict[Field, st
 
 
 def _unused_tables(shown: Sequence[Field], texts: Mapping[str, str]) -> set[str]:
-    """Return the optional tables whose settings without a default are all empty, such as buffer and period.
+    """Return the paths of the optional tables that the form leaves out, such as ``asynchronous``."""
+    fields_by_table: dict[str, list[Field]] = {}
+    for field in shown:
+        setting = all_settings()[field.name]
+        if setting.is_optional:
+            fields_by_table.setdefault(setting.table, []).append(field)
+    return {table for table, members in fields_by_table.items() if not _is_used(members, texts)}
 
-    Protection is used if any of its fields was changed, except if that switches it off.
+
+def _is_used(table: Sequence[Field], texts: Mapping[str, str]) -> bool:
+    """Return whether an optional table has a text for a setting without a default, such as buffer or period.
+
+    Protection has a switch. It is used if that is on, or if the switch was left off and another field was changed.
     """
-    settings = {field: setting for field in shown if (setting := all_settings()[field.name]).is_optional}
-    used = {each.table for field, each in settings.items() if each.fixed_default is None and _text_of(field, texts)}
-    switch = next(field for field in settings if field.name == _PROTECT)
-    table = settings[switch].table
-    is_changed = any(
-        _text_of(field, texts) not in ("", field.value) for field, each in settings.items() if each.table == table
-    )
-    is_protected = _text_of(switch, texts) != _NO or (switch.value == _NO and is_changed)
-    used = used | {table} if is_protected else used - {table}
-    return {each.table for each in settings.values()} - used
+    switch = next((field for field in table if field.name == _PROTECT), None)
+    if switch is None:
+        return any(_text_of(field, texts) for field in table if all_settings()[field.name].fixed_default is None)
+    if _text_of(switch, texts) != _NO:
+        return True
+    is_changed = any(_text_of(field, texts) not in ("", field.value) for field in table)
+    return switch.value == _NO and is_changed
 
 
 def _text_of(field: Field, texts: Mapping[str, str]) -> str:
     """Return the text of a field. A choice without a value has its default."""
     text = texts.get(field.name, field.value).strip()
-    return text or (field.value if field.kind == "choice" else "")
+    if not text and field.kind == "choice":
+        return field.value
+    return text
 
 
 def _by_field(error: ValidationError) -> Iterator[tuple[str, str]]:
+    """Yield the name of each faulty field, and its problem."""
     for details in error.errors(include_url=False, include_input=False):
         path = ".".join(map(str, details["loc"]))
         # The fault can be in a part of a field, as in attack.users.
-        name = next((each.path for each in settings_with_options() if path.startswith(f"{each.path}.")), path)
+        name = next((setting.path for setting in settings_with_options() if path.startswith(f"{setting.path}.")), path)
         single = ValidationError.from_exception_data(error.title, [details])  # type: ignore[list-item]
         yield name, describe_error(single).removeprefix(f"{name}: ")
 

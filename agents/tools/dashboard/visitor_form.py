@@ -1,4 +1,8 @@
-"""Turn the short form "Learn from visitors" into the request for a run, and into the same command."""
+"""Read the dashboard's short form "Learn from visitors".
+
+It asks for the kind of examples, the classes and the visitors in a round. From these follows the request for a run that
+solves a new head for a pretrained encoder from class sums. The form also shows the command that starts the same run.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,9 @@ from typing import Literal
 
 from pydantic import Field
 
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.visitors import MAX_PLACES
 from fedbus.agents.gateway.request_body import Body
 from fedbus.agents.tools.starting.request import OPTIONS, RunRequest
@@ -53,12 +59,13 @@ class VisitorForm(Body):
 
     def request(self) -> RunRequest:
         """Return the request of a form without problems."""
-        settings = {
-            "strategy": CLASS_SUMS,
-            "visitors": {"places": int(self.visitors)},
-            "sources": {"model": ENCODERS[self.examples], "classes": [self._classes_option()]},
-        }
-        return RunRequest(settings, OPTIONS, is_live=True)
+        draft = Draft().changed(
+            fields.STRATEGY.to(CLASS_SUMS),
+            fields.PLACES.to(int(self.visitors)),
+            fields.MODEL.to(ENCODERS[self.examples]),
+            fields.CLASSES.to((self._classes_option(),)),
+        )
+        return RunRequest(draft, OPTIONS, is_live=True)
 
     def command(self) -> str:
         """Return the command that starts the run of a form without problems."""

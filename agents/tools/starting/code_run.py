@@ -1,4 +1,8 @@
-"""Prepare a simulation whose users train with the file of ``--code``."""
+"""Prepare a simulation whose users train with the file of ``--code``.
+
+Besides training, the code can bring the model (with a function ``initial``) and read the data (with ``load``). Each
+makes some settings useless. ``RunOnServer`` calls ``read_code`` as its first step, and ``with_code`` as its last.
+"""
 
 from __future__ import annotations
 
@@ -6,41 +10,58 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
-from fedbus.agents.core.schemas.setting_list import all_settings, flat
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import AnyField
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.own_code.source import GUIDE, read_source, with_imports
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.tools.simulation.custom_training import check_function_settings
+from fedbus.agents.tools.starting.code_settings import code_of, has_own_model, python_of, with_code_settings
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.request import RunRequest
-from fedbus.agents.tools.starting.site_run import code_of, python_of, settings_for_code
-from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.schemas.values import MAX_USERS
 
-_NEEDS_GRAPH = ("sources.artifacts", "sources.model", "held_back")
-_NEEDS_EXAMPLES = ("users", "images_per_user", "sources.held_out", "sources.partition", "labelling.error_rate")
+_NEEDS_GRAPH = (fields.ARTIFACTS, fields.MODEL, fields.HELD_BACK)
+"""Settings that work only with a model that fedbus can run."""
+_NEEDS_EXAMPLES = (fields.USERS, fields.EXAMPLES_PER_USER, fields.HELD_OUT, fields.PARTITION, fields.LABEL_NOISE)
+"""Settings that work only with examples that fedbus has read."""
+_MAX_NAME_LENGTH = 50
+"""Characters of a file's name in that of its user. This leaves room for a number that makes the name unique."""
 
 
 def read_code(request: RunRequest) -> tuple[RunRequest, OwnCode | None]:
     """Return the request with the settings that its code implies, and that code. Raise FedbusError if they conflict."""
-    if request.is_live or (name := code_of(request)) is None:
+    if request.is_live:
+        return request, None
+    name = code_of(request)
+    if name is None:
         return request, None
     source = with_imports(read_source(name))
-    settings, loads = settings_for_code(request, source), "load" in source.functions
-    has_model, given = settings.get("kind") == OWN_CODE, dict(flat(request.settings))
-    if loads and not has_model:
+    request = with_code_settings(request, source)
+    has_model = has_own_model(request)
+    reads_data = "load" in source.functions
+    if reads_data and not has_model:
         raise WrongUsageError(f"{name} has no function initial", hint="add it, or pass `sources.initial=FILE`")
     if has_model and "evaluate" not in source.functions:
         raise WrongUsageError(f"{name} has its own model, so a simulation needs its function evaluate", hint=GUIDE)
-    for why, paths in (("has its own model", _NEEDS_GRAPH * has_model), ("reads the data", _NEEDS_EXAMPLES * loads)):
-        for path in filter(given.get, paths):
-            raise WrongUsageError(f"{name} {why}, so `{all_settings()[path].key}` has no use", hint="leave it out")
-    data = _users_in(request.source("data"), name) if loads else {}
-    code = OwnCode(source, python_of(request), request.source("initial"), data)
+    if has_model:
+        _refuse_useless(request, _NEEDS_GRAPH, f"{name} has its own model")
+    data_by_user = {}
+    if reads_data:
+        _refuse_useless(request, _NEEDS_EXAMPLES, f"{name} reads the data")
+        data_by_user = _users_in(request.source(fields.DATA), name)
+        request = request.changed(fields.USERS.to(len(data_by_user)))
+    code = OwnCode(source, python_of(request), request.source(fields.INITIAL), data_by_user)
     if code.initial and not code.initial.is_file():
         raise WrongUsageError(f"{code.initial} is not a file", hint="`sources.initial` names the first model")
-    return replace(request, settings=settings | ({"users": len(data)} if data else {})), code
+    return request, code
+
+
+def _refuse_useless(request: RunRequest, useless: tuple[AnyField, ...], reason: str) -> None:
+    for field in useless:
+        if request.draft.is_on(field):
+            raise WrongUsageError(f"{reason}, so `{field.key}` has no use", hint="leave it out")
 
 
 def with_code(run: PreparedRun, code: OwnCode) -> PreparedRun:
@@ -65,7 +86,7 @@ def _users_in(folder: Path | None, code: str) -> dict[str, Path]:
         )
     users: dict[str, Path] = {}
     for number, path in enumerate(paths):
-        name = re.sub(r"[^\w-]+", "-", path.stem, flags=re.ASCII).strip("-_")[:50]
+        name = re.sub(r"[^\w-]+", "-", path.stem, flags=re.ASCII).strip("-_")[:_MAX_NAME_LENGTH]
         while not name or name in users:
             name = f"{name or 'user'}-{number}"
         users[name] = path

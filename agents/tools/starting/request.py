@@ -1,24 +1,22 @@
-"""Define the request for a new run, and the listener that reports its preparation."""
+"""Define the request for a new run: its parsed settings, and the way in which they were given.
+
+Commands, Python functions, run files and the dashboard each make a ``RunRequest``, and pass it to ``RunPreparer``. A
+request is immutable. Each step of the preparation returns one whose draft is more complete.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
 
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import AnyField, Draft, SettingField
 from fedbus.agents.core.schemas.setting_list import Settings
-from fedbus.agents.runtime.run_control.data_preparation import PreparedData
-from fedbus.agents.runtime.run_control.run_file import config_names, read_toml
+from fedbus.agents.runtime.run_control.parsing import parse_draft
+from fedbus.agents.runtime.run_control.run_file import read_toml
 from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, with_invited
-from fedbus.agents.tools.simulation.blocking import run_to_end
+from fedbus.agents.tools.starting.listener import PreparationListener as PreparationListener  # MOVED
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
-from fedbus.data.preparing.options import Preparation
-from fedbus.data.wording import Progress
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,14 +52,14 @@ class RunRequest:
     """The settings of a new run, as a command, a program, a file or the form gave them.
 
     Attributes:
-        settings: only the given ones, with the names of ``RunConfig``. The table ``sources`` names data and model.
+        draft: only the chosen settings. Those in the table ``sources`` name data and model.
         folder: start of relative paths.
         origin: names the settings in error messages.
         knows_sites: whether the run is at sites, which the requester has found invited or will simulate.
         is_live: whether the run starts on a bus, where visitors can reach it.
     """
 
-    settings: Settings
+    draft: Draft
     conventions: Conventions
     folder: Path = Path()
     origin: str = "settings"
@@ -71,70 +69,49 @@ class RunRequest:
     @classmethod
     def from_file(cls, path: Path) -> RunRequest:
         """Read a run file. Raise RunFileError if it is not valid TOML."""
-        return cls(config_names(read_toml(path)), RUN_FILE, path.parent, str(path))
+        return cls(parse_draft(read_toml(path)), RUN_FILE, path.parent, str(path))
 
     @classmethod
     def from_settings(cls, settings: Settings, conventions: Conventions, folder: Path = Path()) -> RunRequest:
         """Parse settings with the structure of a run file. Raise RunFileError if that structure is wrong."""
-        return cls(config_names(settings), conventions, folder)
+        return cls(parse_draft(settings), conventions, folder)
 
     @classmethod
     def from_options(cls, settings: Settings, conventions: Conventions = OPTIONS) -> RunRequest:
         """Take the settings of options or of a form, which already have the names and values of ``RunConfig``."""
-        return cls(settings, conventions)
+        return cls(Draft(settings), conventions)
+
+    @property
+    def is_for_visitors(self) -> bool:
+        """Whether the visitors of a web page will train."""
+        return self.is_live and fields.VISITORS in self.draft
+
+    @property
+    def pretrained_model(self) -> str | None:
+        """The folder that ``sources.model`` names if it exists, or else that name, for the Hugging Face hub."""
+        folder = self.source(fields.MODEL)
+        if folder and folder.exists():
+            return str(folder)
+        return self.draft.get(fields.MODEL)
+
+    def source(self, field: SettingField[Path] | SettingField[str]) -> Path | None:
+        """Return a path of the table ``sources``. Values of other types are refused later, with all settings."""
+        value = self.draft.written(field)
+        return self.folder / value if isinstance(value, str | Path) else None
+
+    def changed(self, *changes: Draft) -> RunRequest:
+        """Return the request with further settings, which replace those that it has."""
+        return replace(self, draft=self.draft.changed(*changes))
+
+    def with_defaults(self, *defaults: Draft) -> RunRequest:
+        """Return the request with those of the further settings that it lacks."""
+        return replace(self, draft=self.draft.with_defaults(*defaults))
+
+    def without(self, *settings: AnyField) -> RunRequest:
+        """Return the request without these settings or tables."""
+        return replace(self, draft=self.draft.without(*settings))
 
     async def at_invited(self, bus: Bus | SiteDirectory) -> RunRequest:
         """Return the request with the final names of its sites. Raise WrongUsageError if one is not invited."""
-        settings = await with_invited(bus, self.settings)
-        return replace(self, settings=settings, knows_sites=bool(settings.get("sites")), is_live=True)
-
-    def source(self, name: str) -> Path | None:
-        """Return a path of the table ``sources``. Values of other types are refused later, with all settings."""
-        value = self.settings.get("sources", {}).get(name)
-        return self.folder / value if isinstance(value, str | Path) else None
-
-
-class PreparationListener:
-    """Reports what the preparation of a run does. This class passes lines to ``say``, and shows no progress."""
-
-    def __init__(self, say: Callable[[str], object] = lambda line: None) -> None:
-        self._say = say
-
-    def note(self, line: str) -> None:
-        """Take a line about a choice, or about slow work that begins."""
-        self._say(line)
-
-    def warn(self, line: str) -> None:
-        """Take a line about something that the requester may not want."""
-        self.note(line)
-
-    def building(self) -> AbstractContextManager[Callable[[str], None]]:
-        """Enclose the build of a model. Yield a function that takes the name of each stage."""
-        return nullcontext(lambda stage: None)
-
-    def reading(self, preparation: Preparation) -> AbstractContextManager[Progress]:
-        """Enclose the conversion of files into datasets. Yield a function that takes its progress."""
-        self.note(f"preparing {preparation.source}")
-        return _advising_prepare()
-
-    def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
-        """Take the result of that conversion. Without ``has_labels``, a labeller replaces the labels of the files."""
-        for line in data.notes if has_labels else ():
-            self.note(line)
-        for finding in (it for it in data.manifests[0].findings if has_labels or it.kind != "labels"):
-            self.warn(f"warning: {finding}{' (fedbus.prepare takes such options)' * bool(finding.options)}")
-
-    def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
-        """Run ``work`` to its end. Pass it a function that takes the numbers of labelled examples and of all."""
-        self.note("labelling the held-out examples")
-        return run_to_end(work(lambda done, total: None))
-
-
-@contextmanager
-def _advising_prepare() -> Iterator[Progress]:
-    try:
-        yield lambda step, done, total: None
-    except FedbusError as error:
-        if "--" in error.hint:
-            error.add_note('fedbus.prepare takes such options, as in data=fedbus.prepare(FILE, label="COLUMN")')
-        raise
+        draft = await with_invited(bus, self.draft)
+        return replace(self, draft=draft, knows_sites=draft.is_on(fields.SITES), is_live=True)

@@ -1,4 +1,7 @@
-"""Choose the model of a run at sites, and the criterion for its best round, from their schema alone."""
+"""Derive the model of a run from a schema alone, because its sites or visitors keep their examples.
+
+A schema is the file of ``--like``. It describes the data: the columns of a table, or the classes of photos or texts.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fits import FITS
-from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_form
@@ -18,7 +22,7 @@ from fedbus.agents.tools.starting.request import PreparationListener
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
-from fedbus.data.dataset import SCHEMA_NAME
+from fedbus.data.dataset import SCHEMA_NAME, DatasetManifest
 from fedbus.data.sites.schema_files import read_schema
 
 
@@ -28,7 +32,7 @@ def dataset_fields(like: Path) -> dict[str, Any]:
     return {"classes": dataset.classes, "table": dataset.table, "scaling": dataset.scaling, "examples": examples}
 
 
-def with_criterion(settings: Settings, like: Path) -> dict[str, Any]:
+def with_criterion(draft: Draft, like: Path) -> Draft:
     """Return the settings of a run without own code. The AUC chooses the best round of a table's suggested classifier.
 
     If a class is rare, accuracy prefers an early model that always answers with the usual class. A run with a target
@@ -36,10 +40,10 @@ def with_criterion(settings: Settings, like: Path) -> dict[str, Any]:
     """
     dataset, _ = read_schema(like)
     has_auc = dataset.table is not None and dataset.quantity is None and len(dataset.classes) <= MAX_DENSE_CLASSES
-    is_suggested = not settings.get("sources", {}).get("artifacts")
-    if has_auc and is_suggested and not settings.get("stop_at"):
-        return {"best_by": "auc", **settings}
-    return dict(settings)
+    is_suggested = not draft.is_on(fields.ARTIFACTS)
+    if has_auc and is_suggested and not draft.is_on(fields.STOP_AT):
+        return draft.with_defaults(fields.BEST_BY.to("auc"))
+    return draft
 
 
 def artifacts_for(
@@ -72,17 +76,21 @@ def artifacts_for(
     if artifacts is not None:
         manifest = load_manifest(artifacts, verify=False)
         # Sites give photos and texts the size that the model takes.
-        form = form_of(manifest.model)
+        model_form = form_of(manifest.model)
+        is_resized = model_form.name == dataset.form.name and dataset.form.name != "vectors"
+        form = model_form if is_resized else dataset.form
         try:
-            check_form(
-                str(like),
-                str(form if form.name == dataset.form.name != "vectors" else dataset.form),
-                dataset.classes,
-                manifest,
-            )
+            check_form(str(like), str(form), dataset.classes, manifest)
         except DataMismatchError as error:
             raise DataMismatchError(error.message, hint=f"edit the schema, or build a model for it: {build}") from None
         return artifacts
+    return _suggested_artifacts(like, dataset, listener, for_code=for_code)
+
+
+def _suggested_artifacts(
+    like: Path, dataset: DatasetManifest, listener: PreparationListener, *, for_code: bool
+) -> Path:
+    """Return the folder of the small model that fedbus suggests for such data. It is built once, and cached."""
     if dataset.table is not None and not for_code:
         listener.note("this run trains a perceptron; `sources.model=additive` has nothing to tune, and needs no torch")
     # The graph of a table's model contains the values of its gaps, which depend on the columns and their scaling.

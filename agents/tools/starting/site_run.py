@@ -1,4 +1,8 @@
-"""Prepare a run at sites, whose model comes from a schema or from the sites' own code."""
+"""Prepare a run at sites: invited institutions that keep their data, and each count as one user.
+
+The server sees no example. So the first model follows from a *schema* (``sources.like``), which describes the sites'
+columns or classes, or it comes from *own code* (``sources.code``), of which each site has a copy.
+"""
 
 from __future__ import annotations
 
@@ -7,126 +11,138 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.rounds.settings import SettingsConflictError
-from fedbus.agents.core.schemas.run_config import LEARNING_RATE
-from fedbus.agents.core.schemas.setting_list import SourcesSpec, all_settings, flat, tables_merged
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.setting_list import SourcesSpec
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.own_code.app_check import check_app
 from fedbus.agents.runtime.own_code.model import write_initial
-from fedbus.agents.runtime.own_code.source import FLOWER, Source, read_source
-from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices
+from fedbus.agents.runtime.own_code.source import read_source
+from fedbus.agents.runtime.run_control.fit_start import write_fit
+from fedbus.agents.runtime.run_control.resolving import PreparedRun, resolve_and_check, sources_spec
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.simulation.update_size import check_update_size
-from fedbus.agents.tools.starting.fit_run import prepare_fit_at_sites
-from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
+from fedbus.agents.tools.starting.code_settings import code_of, has_own_model, python_of, with_code_settings
+from fedbus.agents.tools.starting.fit_run import with_task_type
+from fedbus.agents.tools.starting.request import RunRequest
+from fedbus.agents.tools.starting.run_kind import RunKind
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields, with_criterion
+from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.data.sites.schema_files import read_schema
 
-_OF_SERVER_DATA = ("images_per_user", "sources.data", "sources.held_out", "sources.partition", "sources.sites")
+_OF_SERVER_DATA = (fields.EXAMPLES_PER_USER, fields.DATA, fields.HELD_OUT, fields.PARTITION, fields.EDGES)
 _SCHEMA = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"
 
 
-def prepare_at_sites(request: RunRequest, folder: Path, listener: PreparationListener) -> PreparedRun:
-    """Return the run of a request whose sites are final. The first model of own code is written into ``folder``.
+class FitAtSites(RunKind):
+    """Prepares a linear or additive model, which the server solves from the sites' sums."""
 
-    Raises:
-        FedbusError: the settings cannot work at sites, or the schema, the code or the model cannot be used.
-    """
-    given = dict(flat(request.settings))
-    for path in sorted(given.keys() & _OF_SERVER_DATA):
-        raise WrongUsageError(
-            f"a run at sites cannot have `{all_settings()[path].key}`: each site trains on all its own examples",
-            hint="leave it out; a site names its data in fedbus site join",
-        )
-    like = request.source("like")
-    if fit := request.settings.get("fit"):
-        if like is None:
-            raise WrongUsageError(f"the {fit} model needs a schema of the sites' tables", hint=_SCHEMA)
-        return prepare_fit_at_sites(request, like, folder)
-    source = read_source(code) if (code := code_of(request)) else None
-    settings, functions = settings_for_code(request, source), source.functions if source else frozenset[str]()
-    has_own_model = bool(code) and settings.get("kind") == OWN_CODE
-    # Find wrong settings before the slow work.
-    run = resolve_choices(settings, request.folder, request.origin)
-    config, spec = run.config, SourcesSpec.model_validate(settings.get("sources", {}))
-    _check_sources(spec, functions, has_own_model=has_own_model)
-    if config.criterion.class_name and "evaluate" in functions:
-        raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
-    fields: dict[str, Any] = {"classes": ()} | (dataset_fields(like) if like else {})
-    if (table := fields.get("table")) and table.event:
-        raise WrongUsageError(f"{like} has survival times, which need Cox's model", hint="use `sources.model=linear`")
-    python = python_of(request)
-    if code and has_own_model:
-        if config.has_stop_rule and "evaluate" not in functions:
-            raise SettingsConflictError(f"stopping early needs scores, and {code} has no function evaluate")
-        initial = request.source("initial")
-        with listener.building() as stage:
+    def prepare(self, request: RunRequest) -> PreparedRun:
+        """Return the run, after writing the base model that follows from the schema."""
+        _refuse_server_data(request)
+        schema = request.source(fields.SCHEMA)
+        if schema is None:
+            name = request.draft.written(fields.FIT)
+            raise WrongUsageError(f"the {name} model needs a schema of the sites' tables", hint=_SCHEMA)
+        dataset, _ = read_schema(schema)
+        request = with_task_type(request, dataset)
+        run = resolve_and_check(request.draft, request.folder, request.origin)
+        assert run.config.fit is not None
+        folder = self._workspace.new_folder()
+        manifest = write_fit(run.config.fit, dataset, folder)
+        return replace(run, sources=SiteSources(folder, manifest, dataset_fields(schema)))
+
+
+class TrainingAtSites(RunKind):
+    """Prepares a model whose weights the sites train, with an engine of fedbus or with own code."""
+
+    def prepare(self, request: RunRequest) -> PreparedRun:
+        """Return the run, after loading the first model of its code or building one for its schema."""
+        _refuse_server_data(request)
+        request = request.with_defaults(fields.TRAIN_ON.to("all"))
+        code = code_of(request)
+        functions: frozenset[str] = frozenset()
+        if code:
+            source = read_source(code)
+            functions = source.functions
+            request = with_code_settings(request, source)
+
+        # Find wrong settings before the slow work. Only artifacts can still add defaults.
+        run = resolve_and_check(request.draft, request.folder, request.origin)
+        config = run.config
+        _check_sources(sources_spec(request.draft), functions, code_has_model=bool(code) and has_own_model(request))
+        if config.criterion.class_name and "evaluate" in functions:
+            raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
+        data_format = _data_format(request.source(fields.SCHEMA))
+        python = python_of(request)
+
+        if code and has_own_model(request):
+            if config.has_stop_rule and "evaluate" not in functions:
+                raise SettingsConflictError(f"stopping early needs scores, and {code} has no function evaluate")
+            folder = self._workspace.new_folder()
+            manifest = self._write_own_model(request, config, code, folder)
+            sources = SiteSources(folder, manifest, data_format, code, python)
+        else:
+            folder, run = self._resolve_with_artifacts(request, for_code=bool(code))
+            sources = SiteSources(folder, load_manifest(folder), data_format, code, python)
+        check_update_size(config, sources.manifest.trainable_count)
+        return replace(run, sources=sources)
+
+    def _write_own_model(self, request: RunRequest, config: RunConfig, code: str, folder: Path) -> CodeManifest:
+        initial = request.source(fields.INITIAL)
+        with self._listener.building() as stage:
             stage("loading the first model")
-            manifest = write_initial(
-                code, folder, initial=initial, python=python, seed=config.seed, params=config.params
+            return write_initial(
+                code, folder, initial=initial, python=python_of(request), seed=config.seed, params=config.params
             )
-        sources = SiteSources(folder, manifest, fields, code, python)
-    else:
-        assert like is not None
-        model = str(local) if (local := request.source("model")) and local.exists() else spec.model
-        given_artifacts = spec.artifacts and artifacts_folder(spec.artifacts, request.folder)
-        folder = artifacts_for(like, model, given_artifacts, listener, for_code=bool(code))
-        if not code:
-            settings = with_criterion(settings, like)
-        run = resolve_choices(settings | {"sources": {"artifacts": folder}}, where=request.origin)
-        sources = SiteSources(folder, load_manifest(folder), fields, code, python)
-    check_update_size(config, sources.manifest.trainable_count)
-    return replace(run, sources=sources)
+
+    def _resolve_with_artifacts(self, request: RunRequest, *, for_code: bool) -> tuple[Path, PreparedRun]:
+        """Find or build artifacts for the schema. Return their folder, and the run with their defaults."""
+        schema = request.source(fields.SCHEMA)
+        assert schema is not None, "_check_sources demands a schema or an own model"
+        draft = request.draft
+        named = draft.get(fields.ARTIFACTS)
+        named_folder = artifacts_folder(named, request.folder) if named else None
+        folder = artifacts_for(schema, request.pretrained_model, named_folder, self._listener, for_code=for_code)
+        if not for_code:
+            draft = with_criterion(draft, schema)
+        draft = draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder))
+        return folder, resolve_and_check(draft, origin=request.origin)
 
 
-def settings_for_code(request: RunRequest, source: Source | None) -> dict[str, Any]:
-    """Return the settings with training on all examples, and with the defaults and the digest of any own code.
-
-    Raises:
-        OwnCodeError: the code is a Flower app that works only with its ServerApp.
-    """
-    settings = tables_merged({"training": {"select": "all"}}, request.settings)
-    if source is None:
-        return settings
-    check_app(source)
-    settings = tables_merged({"training": {"epochs": 1}}, settings) | {"code_digest": source.digest}
-    if "initial" in source.functions or request.source("initial"):
-        return tables_merged({"training": {"learning_rate": LEARNING_RATE}}, settings) | {"kind": OWN_CODE}
-    return settings
+def _refuse_server_data(request: RunRequest) -> None:
+    for field in _OF_SERVER_DATA:
+        if field in request.draft:
+            raise WrongUsageError(
+                f"a run at sites cannot have `{field.key}`: each site trains on all its own examples",
+                hint="leave it out; a site names its data in fedbus site join",
+            )
 
 
-def python_of(request: RunRequest) -> Path | None:
-    """Return the interpreter of the request's code. A name without a folder is searched in ``PATH``."""
-    if (path := request.source("python")) is None:
-        return None
-    given = Path(request.settings["sources"]["python"])
-    return path.expanduser().absolute() if len(given.parts) > 1 else given
+def _data_format(schema: Path | None) -> dict[str, Any]:
+    """Return the fields of ``RunDataset`` with which sites encode their data. Refuse a label that only a fit learns."""
+    if schema is None:
+        return {"classes": ()}
+    data_format = dataset_fields(schema)
+    table = data_format["table"]
+    if table and table.event:
+        raise WrongUsageError(f"{schema} has survival times, which need Cox's model", hint="use `sources.model=linear`")
+    return data_format
 
 
-def code_of(request: RunRequest) -> str | None:
-    """Return the request's code as ``read_source`` takes it. Refuse a learning rate for a Flower app."""
-    if request.source("code") is None:
-        return None
-    code = str(request.settings["sources"]["code"])
-    rates = [path for path, _ in flat(request.settings) if path.startswith("training.learning_rate")]
-    if not code.startswith(FLOWER):
-        return str(request.folder / code)
-    if rates:
-        raise WrongUsageError(f"a Flower app would ignore `{rates[0]}`", hint="set its config with `params`")
-    return FLOWER + str(request.folder / code.removeprefix(FLOWER))
-
-
-def _check_sources(spec: SourcesSpec, functions: frozenset[str], *, has_own_model: bool) -> None:
+def _check_sources(spec: SourcesSpec, functions: frozenset[str], *, code_has_model: bool) -> None:
+    """Check that the run has one first model, and one way to read the data. ``functions`` are those of its code."""
     if not spec.code and (spec.initial or spec.python):
         raise WrongUsageError("`sources.initial` and `sources.python` are for own code", hint="add `sources.code`")
     if not (spec.code or spec.like):
         raise WrongUsageError("a run at sites needs a schema of their data, or `sources.code`", hint=_SCHEMA)
-    if has_own_model + bool(spec.model) + bool(spec.artifacts) > 1:
+    first_models = [model for model in (code_has_model, spec.model, spec.artifacts) if model]
+    if len(first_models) > 1:
         raise WrongUsageError(
             "the run has two first models", hint="keep one: that of the code, `sources.model` or `sources.artifacts`"
         )
-    if not has_own_model and ("load" in functions or not spec.like):
+    if not code_has_model and ("load" in functions or not spec.like):
         raise WrongUsageError(
             f"{spec.code} has no function initial, which returns the first model",
             hint="add it, or pass `sources.initial=FILE`" + ("" if "load" in functions else " or `sources.like`"),

@@ -1,26 +1,32 @@
-"""Prepare a run with visitors, which needs a model and its classes, but no data."""
+"""Prepare a run with visitors: people who open a web page, and whose browsers train on their own examples.
+
+Such a run needs a model and its classes, but no data. The operator can add *held-out* examples, which measure the
+model. With the strategy of class sums, which solves a linear head from the visitors' answers, the operator can also add
+*trusted* examples. The head starts from these, and a gate leaves out answers that contradict them.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
 from fedbus.agents.core.rounds.class_sum_settings import OPTION
+from fedbus.agents.core.rounds.protected_settings import PROTECTION
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
-from fedbus.agents.core.schemas.setting_list import all_settings, nested, tables_merged
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_fit, check_labelled
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
-from fedbus.agents.runtime.run_control.run_file import PreparedRun, resolve_choices, sources_in
+from fedbus.agents.runtime.run_control.resolving import PreparedRun, resolve_and_check, sources_in
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.starting.given_classes import given_classes
 from fedbus.agents.tools.starting.labelled_files import read_labelled
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
+from fedbus.agents.tools.starting.run_kind import RunKind
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
@@ -28,65 +34,107 @@ from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import count_of, some_of
 
-DEFAULTS = {"rounds": NO_LAST_ROUND, "training": {"learning_rate_decay": 1.0}}
+DEFAULTS = (fields.ROUNDS.to(NO_LAST_ROUND), fields.LEARNING_RATE_DECAY.to(1.0))
 """A late visitor teaches as much as an early one."""
-CLIPPING = {"clip_to_median": 1.0, "max_update_norm": 0.5, "over_norm": "clip"}
+CLIPPING = (fields.CLIP_TO_MEDIAN.to(1.0), fields.MAX_UPDATE_NORM.to(0.5), fields.NORM_ACTION.to("clip"))
 """Defaults of a plain run. A visitor who only confirms sends zeros, so a hostile update can be the median of the rest.
 The fixed norm is therefore about that of one correction."""
 MAX_TRUSTED = 2_000
 """Most trusted examples. The command computes their features before the run starts."""
-_OTHER_SOURCES = ("data", "partition", "sites", "code", "initial", "python")
+_OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fields.PYTHON, fields.EDGES)
 
 
-def prepare_for_visitors(request: RunRequest, folder: Path, listener: PreparationListener) -> PreparedRun:
-    """Return the run of a request with visitors. Held-out files are converted into ``folder``.
+class RunWithVisitors(RunKind):
+    """Prepares runs that learn from visitors."""
 
-    Raises:
-        FedbusError: the settings cannot work with visitors, or the model, its classes or the files cannot be used.
-    """
-    for name in sorted(request.settings.get("sources", {}).keys() & _OTHER_SOURCES):
-        raise WrongUsageError(
-            f"a run with visitors cannot have `sources.{name}`: browsers train on their own examples",
-            hint="leave it out; `sources.held_out` names examples that measure the model",
-        )
-    if not isinstance(table := request.settings["visitors"], Mapping) or "places" not in table:
+    def prepare(self, request: RunRequest) -> PreparedRun:
+        """Return the run, after building its model and converting the operator's examples."""
+        _check_request(request)
+        request = _with_defaults(request)
+        # Find wrong settings before the slow work. Training and strategy depend on the model.
+        trial = request.draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS)
+        resolve_and_check(trial, request.folder, request.origin)
+        self._advise(request)
+
+        artifacts = _artifacts(request, self._listener)
+        manifest = load_manifest(artifacts)
+        request = self._with_recommendations(request, artifacts)
+        draft = request.draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(artifacts))
+        run = resolve_and_check(draft, origin=request.origin)
+
+        schema = request.source(fields.SCHEMA)
+        data_format = dataset_fields(schema) if schema else {"classes": manifest.model.classes}
+        return replace(run, sources=self._with_examples(request, SiteSources(artifacts, manifest, data_format)))
+
+    def _advise(self, request: RunRequest) -> None:
+        note = self._listener.note
+        if _has_class_sums(request) and not request.source(fields.TRUSTED):
+            note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
+        if fields.CLASSES in request.draft and fields.STRATEGY not in request.draft:
+            note(f"{OPTION} would learn new classes from far fewer answers")
+
+    def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
+        for recommendation in recommended_settings(request.draft, DEFAULT_USERS_DATA, artifacts):
+            if recommendation.path == fields.STRATEGY.path:
+                # With the few examples of a round, these strategies learn much less than FedAvg.
+                continue
+            self._listener.note(recommendation.sentence("this model"))
+            request = request.changed(recommendation.draft)
+        return request
+
+    def _with_examples(self, request: RunRequest, sources: SiteSources) -> SiteSources:
+        """Return the sources with the held-out and the trusted examples that the request names."""
+        folder = self._workspace.new_folder()
+        if held_out := request.source(fields.HELD_OUT):
+            sources = replace(sources, held_out=_labelled(held_out, sources, folder / HELD_OUT, self._listener))
+        if trusted := request.source(fields.TRUSTED):
+            sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", self._listener))
+            _check_trusted(sources, trusted, self._listener)
+        return sources
+
+
+def check_visitor_sources(request: RunRequest) -> None:
+    """Raise WrongUsageError if a request of any kind has sources that only make sense with visitors."""
+    if fields.CLASSES in request.draft and fields.VISITORS not in request.draft:
+        raise WrongUsageError("`sources.classes` needs `visitors.places`; the data of other runs name the classes")
+    if request.source(fields.TRUSTED) and not (request.is_for_visitors and _has_class_sums(request)):
+        raise WrongUsageError(f"`sources.trusted` needs `visitors.places` and `strategy={CLASS_SUMS}`")
+
+
+def _has_class_sums(request: RunRequest) -> bool:
+    return request.draft.get(fields.STRATEGY) == CLASS_SUMS
+
+
+def _check_request(request: RunRequest) -> None:
+    """Refuse sources that visitors cannot use, and a request that lacks places, files or classes."""
+    draft = request.draft
+    for field in _OTHER_SOURCES:
+        if field in draft:
+            raise WrongUsageError(
+                f"a run with visitors cannot have `{field.key}`: browsers train on their own examples",
+                hint="leave it out; `sources.held_out` names examples that measure the model",
+            )
+    if fields.PLACES not in draft:
         raise WrongUsageError("a run with visitors needs their number in a round, such as `visitors.places=5`")
-    held_out, like = request.source("held_out"), request.source("like")
-    for name in ("held_out", "trusted"):
-        if (file := request.source(name)) and not file.exists():
-            raise WrongUsageError(f"`sources.{name}={file}` does not exist", hint="name labelled examples")
-    has_class_sums = request.settings.get("strategy") == CLASS_SUMS
-    if has_class_sums and not request.settings.get("sources", {}).keys() & {"classes", "like", "artifacts"}:
+    for examples in (fields.HELD_OUT, fields.TRUSTED):
+        file = request.source(examples)
+        if file and not file.exists():
+            raise WrongUsageError(f"`{examples.key}={file}` does not exist", hint="name labelled examples")
+    names_classes = fields.CLASSES in draft or fields.SCHEMA in draft or fields.ARTIFACTS in draft
+    if _has_class_sums(request) and not names_classes:
         raise WrongUsageError(
             f"{OPTION} learns new classes, and would discard a model's own head",
             hint="add an encoder and your classes, such as `sources.model=sentence-transformers/all-MiniLM-L6-v2` "
             "`sources.classes=praise,complaint`",
         )
-    needs_clipping = not (has_class_sums or request.settings.get("protection"))
-    settings = tables_merged(DEFAULTS | (CLIPPING if needs_clipping else {}), request.settings)
-    settings = tables_merged(settings, {"visitors": {"has_held_out": bool(held_out)}})
-    # Find wrong settings before the slow work. Training and strategy depend on the model.
-    resolve_choices({**settings, "training": {}, "strategy_settings": {}}, request.folder, request.origin)
-    if has_class_sums and not request.source("trusted"):
-        listener.note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
-    if "classes" in request.settings.get("sources", {}) and "strategy" not in request.settings:
-        listener.note(f"{OPTION} would learn new classes from far fewer answers")
-    artifacts = _artifacts(request, listener)
-    manifest = load_manifest(artifacts)
-    for path, value, benefit in recommended_settings(settings, DEFAULT_USERS_DATA, artifacts):
-        if path == "strategy":
-            # With the few examples of a round, these strategies learn much less than FedAvg.
-            continue
-        listener.note(f"this model uses `{all_settings()[path].key}={value}`, which {benefit}")
-        settings = tables_merged(settings, nested({path: value}))
-    run = resolve_choices(settings | {"sources": {"artifacts": artifacts}}, where=request.origin)
-    sources = SiteSources(artifacts, manifest, dataset_fields(like) if like else {"classes": manifest.model.classes})
-    if held_out is not None:
-        sources = replace(sources, held_out=_labelled(held_out, sources, folder / HELD_OUT, listener))
-    if trusted := request.source("trusted"):
-        sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", listener))
-        _check_trusted(sources, trusted, listener)
-    return replace(run, sources=sources)
+
+
+def _with_defaults(request: RunRequest) -> RunRequest:
+    is_plain = not (_has_class_sums(request) or request.draft.is_on(PROTECTION))
+    if is_plain:
+        request = request.with_defaults(*CLIPPING)
+    has_held_out = request.source(fields.HELD_OUT) is not None
+    return request.with_defaults(*DEFAULTS).changed(fields.HAS_HELD_OUT.to(has_held_out))
 
 
 def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListener) -> None:
@@ -102,8 +150,8 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
     if missing:
         raise DataMismatchError(f"{path} has no example of {some_of(missing)}", hint="give about five of each class")
     listener.note(f"{path}: read {count_of(len(trusted), 'trusted example')}")
-    known = {example.tobytes() for example in trusted.examples}
-    if held_out is not None and any(example.tobytes() in known for example in held_out.examples):
+    trusted_bytes = {example.tobytes() for example in trusted.examples}
+    if held_out is not None and any(example.tobytes() in trusted_bytes for example in held_out.examples):
         listener.warn(f"warning: some held-out examples are also in {path}, so the scores will be too high")
 
 
@@ -114,7 +162,8 @@ def _labelled(path: Path, sources: SiteSources, folder: Path, listener: Preparat
     if is_raw(path):
         preparation = Preparation(path, folder, model=sources.artifacts)
         if table:
-            (like := folder.parent / SCHEMA_NAME).write_bytes(schema_file(table, scaling).to_json())
+            like = folder.parent / SCHEMA_NAME
+            like.write_bytes(schema_file(table, scaling).to_json())
             preparation = replace(preparation, model=None, like=like)
         dataset = read_labelled(path, preparation, manifest.model, listener)
     else:
@@ -130,22 +179,24 @@ def _labelled(path: Path, sources: SiteSources, folder: Path, listener: Preparat
 
 def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
     """Return the folder of the model, after building it if necessary."""
-    given, like = request.settings.get("sources", {}), request.source("like")
-    model = str(local) if (local := request.source("model")) and local.exists() else given.get("model")
-    artifacts = sources_in(given, request.folder).artifacts
-    if model and "artifacts" in given:
+    draft = request.draft
+    schema = request.source(fields.SCHEMA)
+    model = request.pretrained_model
+    artifacts = sources_in(draft, request.folder).artifacts
+    if model and fields.ARTIFACTS in draft:
         raise WrongUsageError(
             "`sources.model` builds a model, and `sources.artifacts` names one; leave out one of them"
         )
-    if "classes" in given and (like or not model):
+    if fields.CLASSES in draft and (schema or not model):
         raise WrongUsageError(
             "`sources.classes` gives a pretrained model a new head; artifacts and schemas have their classes",
             hint=f"use it only with a model, such as `sources.model={DEFAULT_MODEL}`",
         )
-    if like:
-        return artifacts_for(like, model, artifacts if "artifacts" in given else None, listener)
+    if schema:
+        return artifacts_for(schema, model, artifacts if fields.ARTIFACTS in draft else None, listener)
     if not model:
         return artifacts
-    classes = given_classes(given["classes"], request.folder) if "classes" in given else None
+    class_entries = draft.get(fields.CLASSES)
+    classes = None if class_entries is None else given_classes(class_entries, request.folder)
     with listener.building() as stage:
         return build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=True)

@@ -9,7 +9,9 @@ import pytest
 import torch
 
 import fedbus
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.fields import BEST_BY
 from fedbus.agents.tools.analysis.model_export import ExportFormat, fetched_model, write_model
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
@@ -129,7 +131,7 @@ def test_the_auc_chooses_the_best_round_only_where_it_exists_and_nothing_else_is
 ):
     schema = tmp_path / "schema.json"
     schema.write_bytes(schema_file(TABLE.model_copy(update={"label": label}), SCALING).to_json())
-    assert with_criterion(settings, schema).get("best_by") == criterion
+    assert with_criterion(Draft(settings), schema).get(BEST_BY) == criterion
 
 
 @pytest.mark.large

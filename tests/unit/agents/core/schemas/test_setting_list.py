@@ -115,10 +115,10 @@ def test_each_setting_has_one_row_in_the_reference(monkeypatch: pytest.MonkeyPat
 def with_patience(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[RunConfig]]:
     """Add a setting to those of a run."""
 
-    class Extended(setting_list._RunWithSources):
+    class Extended(setting_list.RunWithSources):
         patience_s: float = setting(2.0, "Seconds to wait.", gt=0, le=9)
 
-    monkeypatch.setattr(setting_list, "_RunWithSources", Extended)
+    monkeypatch.setattr(setting_list, "RunWithSources", Extended)
     all_settings.cache_clear()
     yield Extended
     all_settings.cache_clear()

@@ -10,6 +10,7 @@ import pytest
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_methods
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.setting_list import nested, tables_merged
 from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.fedavg import FedAvg
@@ -135,7 +136,7 @@ def test_the_demo_adds_small_updates_and_cheap_copies_unless_told_otherwise(tmp_
     manifest = with_head(1000, 768)
     manifest.files[VIT_PREFIX] = manifest.files["step"]
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
-    chosen = nested({path: value for path, value, _ in recommended_settings(given, tmp_path, tmp_path)})
+    chosen = nested({path: value for path, value, _ in recommended_settings(Draft(given), tmp_path, tmp_path)})
     assert tables_merged(given, chosen).get("training") == training
 
 

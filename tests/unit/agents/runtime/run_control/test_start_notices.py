@@ -21,9 +21,11 @@ from fedbus.agents.core.rounds.protection_notices import (
     check_protected_start,
     protection_notices,
 )
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.runtime.run_control.run_file import PreparedRun, RunFileError, merge_settings, resolve_settings
+from fedbus.agents.runtime.run_control.inheritance import merge_settings
+from fedbus.agents.runtime.run_control.run_file import PreparedRun, RunFileError, resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
 from fedbus.agents.runtime.run_control.run_toml import settings_toml
@@ -160,7 +162,7 @@ async def test_edge_sites_are_refused_in_files_and_in_stored_datasets() -> None:
     ],
 )
 def test_a_later_run_can_change_its_protection(earlier: Any, change: Any, result: Any) -> None:
-    merged = RunConfig.model_validate(merge_settings(config(**earlier), {"protection": change}))
+    merged = RunConfig.model_validate(merge_settings(config(**earlier), Draft({"protection": change})).as_tables())
     assert merged.protection == (result and config(**result).protection)
 
 

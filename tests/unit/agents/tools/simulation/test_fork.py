@@ -10,10 +10,13 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.from_run import fork_of, put_fork_sources, successor_of
-from fedbus.agents.runtime.run_control.run_file import RunFileError, merge_settings, resolve_settings
+from fedbus.agents.runtime.run_control.forking import fork_of, put_fork_sources
+from fedbus.agents.runtime.run_control.from_run import successor_of
+from fedbus.agents.runtime.run_control.inheritance import merge_settings
+from fedbus.agents.runtime.run_control.run_file import RunFileError, resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_toml import as_toml
 from fedbus.agents.tools.analysis.replay import replay_run
@@ -102,9 +105,11 @@ def test_a_fork_can_have_other_settings(run: SimulatedBus, tmp_path: Path) -> No
 def test_naming_the_same_strategy_and_examples_again_keeps_their_settings() -> None:
     training = {"select": "all", "batch_size": 3}
     run = original(rounds=1, strategy="fedadam", strategy_settings={"tau": 0.1}, training=training)
-    same = merge_settings(run.started.config, {"strategy": "fedadam", "training": {"select": "all"}})
+    same = merge_settings(run.started.config, Draft({"strategy": "fedadam", "training": {"select": "all"}})).as_tables()
     assert (same["strategy_settings"]["tau"], same["training"]["batch_size"]) == (0.1, 3)
-    other = merge_settings(run.started.config, {"strategy": "fedyogi", "training": {"select": "mismatched"}})
+    other = merge_settings(
+        run.started.config, Draft({"strategy": "fedyogi", "training": {"select": "mismatched"}})
+    ).as_tables()
     assert "strategy_settings" not in other
     assert "batch_size" not in other["training"]
 

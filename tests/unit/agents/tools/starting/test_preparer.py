@@ -25,7 +25,7 @@ def test_runs_share_their_datasets_until_the_preparer_is_closed(archive: Path) -
     with closing(RunPreparer()) as preparer:
         first, second, other_split = (
             preparer.prepare(
-                RunRequest({**own, "sources": {"data": archive.name}}, RUN_FILE, archive.parent)
+                RunRequest.from_settings({**own, "sources": {"data": archive.name}}, RUN_FILE, archive.parent)
             ).files.users
             for own in ({}, {"rounds": 3}, {"seed": 1})
         )
@@ -57,7 +57,7 @@ def test_held_out_examples_can_be_raw_too(archive: Path) -> None:
 def test_a_wrong_request_is_refused_before_any_work(archive: Path, settings: dict, sources: dict, problem: str) -> None:
     with pytest.raises(fedbus.FedbusError, match=problem):
         RunPreparer(PreparationListener(pytest.fail)).prepare(
-            RunRequest({**settings, "sources": {"data": archive, **sources}}, RUN_FILE)
+            RunRequest.from_settings({**settings, "sources": {"data": archive, **sources}}, RUN_FILE)
         )
 
 
@@ -70,7 +70,7 @@ def test_photos_without_labels_need_a_model_and_a_labeller(tmp_path: Path) -> No
 
 def test_too_many_users_are_refused_before_a_model_is_built(tmp_path: Path) -> None:
     (tmp_path / "heart.csv").write_bytes(heart())
-    request = RunRequest({"users": 500, "sources": {"data": tmp_path / "heart.csv"}}, RUN_FILE)
+    request = RunRequest.from_settings({"users": 500, "sources": {"data": tmp_path / "heart.csv"}}, RUN_FILE)
     with pytest.raises(fedbus.FedbusError, match="500 users"):
         RunPreparer(data_folder=tmp_path / "data").prepare(request)
     assert not (tmp_path / "data" / "model").exists()

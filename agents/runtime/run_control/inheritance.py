@@ -1,0 +1,40 @@
+"""Combine the settings of an earlier run with the changes for a new run that is modelled on it.
+
+This serves ``--from``, forks, and the dashboard's form for a run like another one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from fedbus.agents.core.rounds.protected_settings import with_changed_protection
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.setting_list import Settings
+
+
+def merge_settings(earlier: RunConfig, changes: Draft) -> Draft:
+    """Return a run's settings with these changes, in which ``None`` stands for the default.
+
+    Settings that depend on a changed one get their defaults again.
+    """
+    kept = Draft(earlier.model_dump(mode="json"))
+    if fields.TRAIN_ON in changes and changes.get(fields.TRAIN_ON) != earlier.steps.select:
+        kept = kept.without(fields.TRAIN_ON, fields.AUGMENTED_COPIES, fields.BATCH_SIZE)
+    if fields.STRATEGY in changes and changes.get(fields.STRATEGY) != earlier.strategy:
+        kept = kept.without(fields.STRATEGY_SETTINGS)
+    if fields.SOURCES in changes:
+        # The default depends on the data: only in the bundled sample, some labels are replaced by wrong ones.
+        kept = kept.without(fields.LABEL_NOISE)
+    if earlier.labelling.provider == "model" and changes.written(fields.LABELLER) not in (None, "model"):
+        # Other providers do not have this model.
+        kept = kept.without(fields.LABEL_MODEL)
+    merged = with_changed_protection(kept, changes)
+    return Draft(_without_none(merged.as_tables()))
+
+
+def _without_none(table: Settings) -> dict[str, Any]:
+    values = {name: value for name, value in table.items() if value is not None}
+    return {name: _without_none(value) if isinstance(value, Mapping) else value for name, value in values.items()}

@@ -1,0 +1,61 @@
+"""Take the defaults of a run's training from the manifest of its model.
+
+The manifest knows the learning rate that the model was built for, which examples to train on, and for how many epochs.
+``resolving.py`` adds these to the ``Draft`` of a run, which holds the settings that were chosen.
+"""
+
+from __future__ import annotations
+
+from fedbus.agents.core.learning.augment import augmentation_for
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.run_config import AugmentationSpec, noun_for_examples
+from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest
+
+
+def defaults_of_model(manifest: ArtifactManifest, chosen: Draft) -> Draft:
+    """Return the model's values for the settings that are not among the chosen ones."""
+    defaults = []
+    if fields.TASK_TYPE not in chosen:
+        defaults.append(fields.TASK_TYPE.to(manifest.kind))
+    if fields.LEARNING_RATE not in chosen:
+        defaults.append(fields.LEARNING_RATE.to(manifest.optimizer.learning_rate))
+    if fields.AUGMENTATION not in chosen:
+        defaults.append(fields.AUGMENTATION.to(_augmentation(manifest)))
+    # Only misclassified images get augmented copies, so their number implies that selection.
+    if fields.AUGMENTED_COPIES not in chosen:
+        train_on = chosen.get(fields.TRAIN_ON)
+        if fields.TRAIN_ON not in chosen and manifest.train_on:
+            train_on = manifest.train_on
+            defaults.append(fields.TRAIN_ON.to(train_on))
+        if fields.EPOCHS not in chosen and train_on != "mismatched" and manifest.epochs > 1:
+            defaults.append(fields.EPOCHS.to(manifest.epochs))
+    return Draft().changed(*defaults)
+
+
+def _augmentation(manifest: ArtifactManifest) -> AugmentationSpec:
+    augmentation = augmentation_for(manifest.model)
+    if "prefix" in manifest.files:
+        # The prefix is the model's frozen layers. With the same copies in each round, they run only once for each.
+        return augmentation.model_copy(update={"per_image": True})
+    return augmentation
+
+
+def describe_defaults(manifest: ArtifactManifest, defaults: Draft) -> str:
+    """Return a sentence about the examples and epochs in the result of ``defaults_of_model``, or an empty text."""
+    phrases_by_key = {}
+    if fields.TRAIN_ON in defaults:
+        phrases_by_key[fields.TRAIN_ON.key] = f"on all {noun_for_examples(manifest.kind)}"
+    if fields.EPOCHS in defaults:
+        phrases_by_key[fields.EPOCHS.key] = f"for {manifest.epochs} epochs"
+    if not phrases_by_key or defaults.get(fields.TRAIN_ON) == "mismatched":
+        return ""
+    if manifest.has_new_head:
+        reason = "the model has a new head"
+    elif SUGGESTED_KEY in manifest.base:
+        reason = "the model has random weights"
+    else:
+        reason = "the model may not know these classes yet"
+    training = " ".join(phrases_by_key.values())
+    keys = ", ".join(f"`{key}`" for key in phrases_by_key)
+    return f"{reason}, so clients train {training} ({keys})"

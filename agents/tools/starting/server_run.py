@@ -1,0 +1,127 @@
+"""Prepare a run whose examples are on the server, where they are divided among simulated users.
+
+This is the kind of run without sites and visitors, whether it is live or a simulation. Its users train a model from
+artifacts, or train with the requester's own code, or compute the sums of a fit (a linear or additive model).
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.run_control.counts import convert_counts, quorum_count
+from fedbus.agents.runtime.run_control.data_defaults import manifest_in
+from fedbus.agents.runtime.run_control.resolving import PreparedRun, resolve, resolve_and_check, sources_in
+from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.tools.starting.code_run import read_code, with_code
+from fedbus.agents.tools.starting.fit_run import names_fit, with_task_type
+from fedbus.agents.tools.starting.raw_sources import is_raw
+from fedbus.agents.tools.starting.recommended import recommended_settings
+from fedbus.agents.tools.starting.request import RunRequest
+from fedbus.agents.tools.starting.run_kind import RunKind
+from fedbus.agents.tools.starting.server_data import ServerData
+from fedbus.agents.tools.starting.workspace import Workspace
+from fedbus.data.errors import PreparationError
+
+
+class RunOnServer(RunKind):
+    """Prepares runs with data on the server. Requests for the same data share datasets and artifacts."""
+
+    def __init__(self, workspace: Workspace) -> None:
+        super().__init__(workspace)
+        self._data = ServerData(workspace)
+
+    def prepare(self, request: RunRequest) -> PreparedRun:
+        """Return the run, after converting raw data and building a model if the request needs that."""
+        request, code = read_code(request)
+        check_sources(request)
+        # A built model replaces this source in the next step.
+        is_pretrained = request.source(fields.MODEL) is not None
+
+        if code and code.data:
+            # Code that reads the data needs no datasets.
+            request = replace(request, draft=convert_counts(request.draft))
+        else:
+            request = self._with_data(request)
+
+        if request.draft.is_on(fields.FIT):
+            users = sources_in(request.draft, request.folder).users
+            request = with_task_type(request, manifest_in(users))
+        elif is_pretrained or request.conventions.always_recommends:
+            request = self._with_recommendations(request)
+
+        resolver = resolve_and_check if request.conventions.stores_defaults else resolve
+        run = resolver(request.draft, request.folder, request.origin)
+        return with_code(run, code) if code else run
+
+    def label(self, run: PreparedRun) -> None:
+        """Let the run's labeller label the held-out part of raw data."""
+        if isinstance(run.sources, RunSources):
+            self._data.label_once(run.sources.evaluated_on, run.config.labelling)
+
+    def shared_settings(self, request: RunRequest, *, needs_artifacts: bool) -> Draft:
+        """Adapt the common settings of an experiment to its data. Raw data stay, because runs can label differently."""
+        trains_artifacts = request.source(fields.CODE) is None and not names_fit(request)
+        if needs_artifacts and trains_artifacts and not is_raw(request.source(fields.DATA)):
+            check_sources(request)
+            return self._with_data(request).draft
+        draft = request.draft
+        if not request.conventions.converts_counts:
+            return draft
+        if quorum_count(draft) and fields.USERS not in draft:
+            raise WrongUsageError("with data that are not prepared, a count for `quorum.fraction` needs `users`")
+        return convert_counts(draft)
+
+    def _with_data(self, request: RunRequest) -> RunRequest:
+        """Return the request with prepared data, artifacts, a partition and a quorum that suit each other."""
+        request = self._data.with_datasets(request)
+        request = self._data.with_artifacts_and_partition(request)
+        if request.conventions.converts_counts:
+            return replace(request, draft=convert_counts(request.draft))
+        return request
+
+    def _with_recommendations(self, request: RunRequest) -> RunRequest:
+        sources = sources_in(request.draft, request.folder)
+        subject = "the demo" if request.conventions.always_recommends else "this model"
+        for recommendation in recommended_settings(request.draft, sources.users, sources.artifacts):
+            self._workspace.note_once(recommendation.sentence(subject))
+            request = request.changed(recommendation.draft)
+        return request
+
+
+def check_sources(request: RunRequest) -> None:
+    """Raise FedbusError if a request names users or sources that a run on the server cannot have, or cannot combine."""
+    if request.draft.is_on(fields.SITES):
+        raise WrongUsageError(
+            "only a live run can have `sites`", hint="use fedbus run start, or fedbus.simulate(sites={NAME: FILE})"
+        )
+    if request.draft.is_on(fields.VISITORS):
+        raise WrongUsageError("only a live run can have visitors", hint="use fedbus run start")
+    for field in (fields.SCHEMA, fields.CODE, fields.INITIAL, fields.PYTHON):
+        if request.source(field) is None:
+            continue
+        if request.is_live or field == fields.SCHEMA:
+            raise WrongUsageError(f"`{field.key}` is only for runs at sites", hint="name them with `sites`")
+        if request.source(fields.CODE) is None:
+            raise WrongUsageError(f"`{field.key}` is for own code", hint="add `sources.code`")
+    if request.source(fields.MODEL) and not names_fit(request):
+        _check_pretrained(request)
+
+
+def _check_pretrained(request: RunRequest) -> None:
+    """Check that a pretrained model comes with raw data, and without artifacts."""
+    if request.source(fields.ARTIFACTS):
+        raise WrongUsageError(
+            "`sources.model` builds a model, and `sources.artifacts` names one; leave out one of them"
+        )
+    data = request.source(fields.DATA)
+    if data is not None and not data.exists():
+        raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with texts")
+    if not is_raw(data):
+        raise WrongUsageError(
+            "`sources.model` needs photos or texts (`sources.data=PATH`); for a prepared dataset, build the model "
+            "with fedbus artifacts build",
+            hint="for a table, the model is linear or additive",
+        )
