@@ -1,4 +1,6 @@
-/** The dashboard as a single file without a gateway. It shows the runs embedded in it, and recordings that are opened. */
+/**
+ * The dashboard as a single file without a gateway. It shows the runs embedded in it, and recordings that are opened.
+ */
 import { render } from 'preact';
 import { App } from './dashboard/app';
 import { SiteReport } from './dashboard/fit/site_report';
@@ -13,6 +15,7 @@ import { UserSummary } from './schemas/generated/results';
 import './dashboard/style.css';
 
 const root = document.getElementById('app')!;
+/** The name of the site, such as a hospital, whose own report this file is. Empty for any other file. */
 const site = new TextDecoder().decode(embedded('site'));
 const model: Model = new Model(null, () => {
   document.title = 'run' in model.route ? `${model.route.run} – fedbus` : 'fedbus';
@@ -20,13 +23,16 @@ const model: Model = new Model(null, () => {
   render(site === '' ? <App model={model} /> : run && <SiteReport run={run} site={site} />, root);
 });
 
+/** Return a part that the writer of the report has put into this file, in base64. */
 function embedded(name: string): Uint8Array<ArrayBuffer> | undefined {
   const script = document.querySelector(`script[type="application/fedbus-${name}"]`);
   return script === null ? undefined : fromBase64(script.textContent!.trim());
 }
 
 function reportParts(): ReportParts {
-  const [users, photos, rounds] = ['users', 'photos', 'rounds'].map(embedded);
+  const users = embedded('users');
+  const photos = embedded('photos');
+  const rounds = embedded('rounds');
   return {
     measured: users && parseJson(users, UserSummary, 'the accuracy for each user'),
     photos: photos && parseJson(photos, Photos, 'the photos'),

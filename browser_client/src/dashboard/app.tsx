@@ -1,24 +1,13 @@
-/** The frame around every view: header, connection problems, and the view for the current URL. */
+/** The frame around every view of the dashboard. view.tsx chooses what it contains. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { ModelContext, RunName, useLoaded, useModel } from './context';
-import { asSentence, counted, percent } from './format';
-import { FILE_SUFFIX, type GatewayLink, isMissing, type Model, type OpenRun, titleOf } from './model';
-import { AuditPage } from './pages/audit';
-import { ComparePage } from './pages/compare';
-import { EventsPage } from './pages/events';
-import { FitPage } from './pages/fit';
-import { NewRunPage } from './pages/new_run';
-import { RoundPage } from './pages/round';
-import { RunPage } from './pages/run';
-import { RunsPage } from './pages/runs';
-import { SettingsPage } from './pages/settings';
-import { SweepPage } from './pages/sweep';
-import { TrainPage } from './pages/train';
-import { UserPage } from './pages/user';
-import { Banner, Chip, Heading, Link, Notice } from './parts/elements';
+import { ModelContext, useModel } from './context';
+import { asSentence, percent } from './format';
+import type { GatewayLink, Model } from './model';
+import { Banner, Chip, Link } from './parts/elements';
 import { Scrubber } from './parts/scrubber';
-import { hrefOf, type Route, runOf } from './route';
+import { type Route, runOf } from './route';
+import { View } from './view';
 
 export function App({ model }: { model: Model }): JSX.Element {
   const run = runOf(model.route);
@@ -70,110 +59,19 @@ const Logo = (): JSX.Element => (
   </svg>
 );
 
+/** Return the tab of the header that a view belongs to. */
+function tabOf(view: Route['view']): Route['view'] {
+  if (view === 'own') return 'train';
+  return ['compare', 'sweep', 'train'].includes(view) ? view : 'runs';
+}
+
 function Tab({ to, children }: { to: Route; children: string }): JSX.Element {
   const { route } = useModel();
-  const tabOf = (view: Route['view']): string =>
-    ['compare', 'sweep', 'train', 'own'].includes(view) ? view.replace('own', 'train') : 'runs';
   return (
     <Link to={to} aria-current={tabOf(route.view) === tabOf(to.view) ? 'page' : undefined}>
       {children}
     </Link>
   );
-}
-
-function View({ route }: { route: Route }): JSX.Element {
-  const { visitedRun, tab, runList, link } = useModel();
-  switch (route.view) {
-    case 'runs':
-      return <RunsPage />;
-    case 'compare':
-      return <ComparePage names={route.runs} />;
-    case 'sweep':
-      return <SweepPage />;
-    case 'new':
-      return <NewRunPage key={hrefOf(route)} route={route} />;
-    case 'train':
-      if (runList === null && ['connecting', 'open'].includes(link.state))
-        return <Notice title="Take part">Loading …</Notice>;
-      // A tab that trains other runs keeps its button to pause.
-      return visitedRun === null || tab?.participation?.view.running ? <TrainPage /> : <OwnView isVisit />;
-    case 'own':
-      if (runList?.some((it) => it.has_visitors && it.run === route.first && it.run !== visitedRun))
-        return <TrainPage />;
-      return <OwnView isVisit={visitedRun !== null && (route.first ?? visitedRun) === visitedRun} />;
-    case 'unknown':
-      return (
-        <Notice title="Nothing found">
-          The dashboard has no view at the address {route.address}. <Link to={{ view: 'runs' }}>All runs</Link>
-        </Notice>
-      );
-    default:
-      return <RunRoute key={route.run} route={route} />;
-  }
-}
-
-function OwnView({ isVisit }: { isVisit: boolean }): JSX.Element {
-  const { tab } = useModel();
-  const { value, problem } = useLoaded(tab && String(isVisit), async () => ({ Page: await tab!.loadOwnPage(isVisit) }));
-  if (value !== null) return <value.Page />;
-  return (
-    <Notice title="Your own examples">
-      {tab === null
-        ? 'This file has no gateway, so it cannot train on your examples.'
-        : problem === ''
-          ? 'Loading …'
-          : `This view failed to load: ${problem}. Reload the dashboard.`}
-    </Notice>
-  );
-}
-
-function RunRoute({ route }: { route: Extract<Route, { run: string }> }): JSX.Element {
-  const run = useModel().run(route.run);
-  if (isMissing(run)) {
-    return (
-      <Notice title={titleOf(route.run)}>
-        {run.feed === null
-          ? 'The opened files contain no run with this name.'
-          : route.run.endsWith(FILE_SUFFIX)
-            ? 'This run came from a file, which has to be opened again after a reload. Drop the file here.'
-            : 'This gateway has no run with this name.'}
-      </Notice>
-    );
-  }
-  const { isRead, entries, view } = run.playback;
-  if (!isRead || view.started_at === null) {
-    return (
-      <>
-        <Heading title={titleOf(route.run)} />
-        <p class="lead" role="status">
-          Loading the run …
-          {entries.length > 1_000 && <span aria-live="off"> {counted(entries.length)} events so far</span>}
-        </p>
-      </>
-    );
-  }
-  return (
-    <RunName.Provider value={route.run}>
-      <RunView route={route} run={run} />
-    </RunName.Provider>
-  );
-}
-
-function RunView({ route, run }: { route: Extract<Route, { run: string }>; run: OpenRun }): JSX.Element {
-  switch (route.view) {
-    case 'run':
-      return run.playback.view.has.fit ? <FitPage run={run} /> : <RunPage run={run} />;
-    case 'round':
-      return <RoundPage run={run} number={route.round} />;
-    case 'user':
-      return <UserPage run={run} round={route.round} user={route.user} />;
-    case 'audit':
-      return <AuditPage run={run} round={route.round} user={route.user} />;
-    case 'events':
-      return <EventsPage run={run} filter={route.filter} sequence={route.sequence} />;
-    case 'settings':
-      return <SettingsPage run={run} />;
-  }
 }
 
 /** Accept files dropped on any view. Without this, the browser would navigate to the file. */

@@ -1,11 +1,6 @@
-/** Format numbers, times and sizes for the dashboard, and describe the states of users and runs. */
-import { absentHelpers } from '../runs/privacy';
-import { awaitedUsers } from '../runs/real_users';
-import { awaitedHelpers, countedUpdates, isReplaced, type RoundView, type TaskView } from '../runs/round_view';
-import { roundsDone, roundsNeeded, type RunClient, type RunView } from '../runs/run_view';
-import { expectedExamples, type RunStart } from '../runs/settings_table';
+/** Formats the values that pages show as short texts: numbers, times, sizes and names. */
+import type { RunView } from '../runs/run_view';
 import type { Pool } from '../runs/visitors';
-import { EXCUSED, NO_LAST_ROUND } from '../schemas/generated/events';
 
 /** Shown in place of an unknown value. */
 export const NONE = '–';
@@ -16,8 +11,11 @@ export const percent = (fraction: number | null, digits = 0): string =>
 /** Round halves to the even digit as Python does, so that dashboard and terminal show the same numbers. */
 function rounded(value: number, digits: number): string {
   const scaled = value * 10 ** digits;
+  // With at most one decimal, only a multiple of a quarter can be exactly halfway in binary.
   const isHalf = Number.isInteger(4 * value) && Math.abs(scaled % 1) === 0.5;
-  return (isHalf ? (2 * Math.round(scaled / 2)) / 10 ** digits : value).toFixed(digits);
+  if (!isHalf) return value.toFixed(digits);
+  const even = 2 * Math.round(scaled / 2);
+  return (even / 10 ** digits).toFixed(digits);
 }
 
 export const toDecimals = (value: number | null, digits: number): string =>
@@ -50,6 +48,9 @@ export const capital = (name: string): string => name.charAt(0).toUpperCase() + 
 /** Write a message of the gateway as a sentence, with a capital and a full stop. */
 export const asSentence = (message: string): string => `${capital(message)}${/[.!?]$/.test(message) ? '' : '.'}`;
 
+/** The most names to list where they share one line with other text. */
+export const NAMES_IN_A_LINE = 3;
+
 /** List the first `most` names and the number of omitted ones: "a, b and 3 more". */
 export const shortList = (names: readonly string[], most = 12, count = names.length): string =>
   names.slice(0, most).join(', ') + (count > most ? ` and ${counted(count - most)} more` : '');
@@ -75,19 +76,10 @@ export function exactTime(time: string): string {
 export function byteSize(bytes: number): string {
   if (bytes < 1e3) return quantity(bytes, 'bytes');
   if (bytes >= 1e9) return `${Number((bytes / 1e9).toFixed(1))} GB`;
-  return bytes < 1e6 ? `${(bytes / 1e3).toFixed(bytes < 1e4 ? 1 : 0)} kB` : `${(bytes / 1e6).toFixed(1)} MB`;
+  if (bytes < 1e4) return `${(bytes / 1e3).toFixed(1)} kB`;
+  if (bytes < 1e6) return `${(bytes / 1e3).toFixed(0)} kB`;
+  return `${(bytes / 1e6).toFixed(1)} MB`;
 }
-
-/** Format the completed rounds: "3 / 10". A run that needed fewer than planned has only their number. */
-export function roundsText(view: RunView): string {
-  const isOpenEnded = view.has.fit || view.rounds_planned === NO_LAST_ROUND;
-  if (isOpenEnded || roundsNeeded(view) < view.rounds_planned) return String(roundsDone(view));
-  return `${roundsDone(view)} / ${view.rounds_planned}`;
-}
-
-/** Name who does a task, in the middle of a sentence. */
-export const workerOf = (has: RunView['has']): string =>
-  has.labels ? 'a client' : has.visitors ? 'a visitor' : 'the site';
 
 /** Name a round in the middle of a sentence. Round 0 is the base model. */
 export const roundName = (round: number): string => (round === 0 ? 'the base model' : `round ${round}`);
@@ -121,143 +113,15 @@ export function signedPoints(change: number): string {
   return Number(size) === 0 ? size : `${change > 0 ? '+' : '−'}${size}`;
 }
 
+/** Format a change in whole points. Below one point it keeps a digit, so that a small loss is not shown as 0. */
+export function formatPoints(points: number): string {
+  if (points === 0) return '0';
+  const size = Math.abs(points) >= 1 ? Math.abs(points).toFixed(0) : Math.abs(points).toPrecision(1);
+  return `${points > 0 ? '+' : '−'}${size}`;
+}
+
 /** Format two accuracies: "4% → 66%". With the number of examples, count the right ones instead: "0 → 2 of 2". */
 export const changeText = (before: number, after: number, examples: number | null): string =>
   examples === null
     ? `${percent(before)} → ${percent(after)}`
     : `${Math.round(before * examples)} → ${Math.round(after * examples)} of ${examples}`;
-
-/** The states of a user in a round, in their usual order. After `rejected`, a later update can still be accepted. */
-export const USER_STATES = [
-  'waiting',
-  'labelled',
-  'free',
-  'assigned',
-  'predicting',
-  'training',
-  'uploaded',
-  'accepted',
-  'rejected',
-  'stale',
-  'excused',
-  'dropped',
-  'replaced',
-] as const;
-export type UserState = (typeof USER_STATES)[number];
-
-export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
-  waiting: 'waiting for labels',
-  labelled: 'has labels, no task yet',
-  free: 'no visitor has sent this update',
-  dropped: 'the round ended without a model',
-  replaced: 'a later update of the same visitor contains these answers',
-  assigned: 'has a task, and no update yet',
-  predicting: "a client predicts labels for the user's examples",
-  training: "a client trains on the user's examples",
-  uploaded: 'the update has arrived',
-  accepted: 'the update is part of the new model',
-  rejected: 'the update was rejected',
-  stale: 'the update arrived too late',
-  excused: 'the round went on without it',
-};
-
-/** One user in the grid. `share` estimates the finished fraction of its training, from 0 to 1. */
-export interface Cell {
-  readonly user: string;
-  readonly state: UserState;
-  readonly share: number;
-  readonly client: string;
-  readonly isHostile: boolean;
-}
-
-/** Return a cell for each user with a task in `round`, or for every user of the run while there are no tasks. */
-export function userCells(view: RunView, round: RoundView | null, start: RunStart | null): readonly Cell[] {
-  const expected = expectedExamples(start);
-  const working = new Map(
-    [...view.clients.values()].flatMap(({ progress }) => (progress ? [[progress.user, progress]] : [])),
-  );
-  const cells: Cell[] = [];
-  for (const task of round?.tasks.values() ?? []) {
-    const progress = task.state === 'working' ? working.get(task.user) : undefined;
-    const share = progress === undefined ? 0 : Math.min(1, progress.trained_images / Math.max(1, expected(progress)));
-    // After the run has ended, no client works on its tasks.
-    const state =
-      task.state === 'working' && view.finished_at !== null ? 'assigned' : stateOf(task, round!, progress?.phase);
-    // A visitor has one cell, however often it has answered.
-    if (state === 'replaced') continue;
-    cells.push({ user: task.user, state, share, client: task.client, isHostile: view.attackers.has(task.user) });
-  }
-  // Once a round has tasks, leave out the users that it did not select. Their cells would seem to wait for a task.
-  if (cells.length === 0 && view.has.labels) {
-    const idle = { share: 0, client: '' };
-    for (const user of view.labelled.keys()) {
-      cells.push({ user, state: 'labelled', ...idle, isHostile: view.attackers.has(user) });
-    }
-    for (let at = cells.length; at < view.users; at++) {
-      cells.push({ user: '', state: 'waiting', ...idle, isHostile: false });
-    }
-  }
-  return cells;
-}
-
-const ACTIVITIES: ReadonlyMap<string, string> = new Map([
-  ['predict', 'predicting'],
-  ['train', 'training'],
-  ['upload', 'uploading'],
-]);
-
-/** Describe the task that a client works on. Empty if its last one is done: its progress stays until the round ends. */
-export function currentTask(view: RunView, { client, progress }: RunClient): string {
-  const task = progress && view.rounds.get(progress.round)?.tasks.get(progress.user);
-  if (!task || task.state !== 'working' || task.client !== client || view.finished_at !== null) return '';
-  return `${task.user}: ${ACTIVITIES.get(progress.phase) ?? progress.phase}`;
-}
-
-export function stateOf(task: TaskView, round?: RoundView, phase?: string): UserState {
-  const { state, code } = task;
-  if (round && isReplaced(round, task)) return 'replaced';
-  if (round?.has.visitors && (state === 'assigned' || (state === 'working' && round.ended))) return 'free';
-  if (round?.isDropped && (state === 'submitted' || state === 'accepted')) return 'dropped';
-  if (code === EXCUSED) return 'excused';
-  if (state === 'working') return phase === 'predict' ? 'predicting' : 'training';
-  return state === 'submitted' ? 'uploaded' : state;
-}
-
-const CLOSE_REASONS: ReadonlyMap<string, string> = new Map([
-  ['all', 'all updates arrived'],
-  ['quorum', 'enough updates arrived'],
-  ['operator', 'an administrator closed it'],
-  ['deadline', 'the deadline passed'],
-  ['period', 'the period ended'],
-]);
-
-/** Explain why a round closed or failed. Events have a code for a closed round, and a sentence for a failed one. */
-export const endReason = (reason: string): string => CLOSE_REASONS.get(reason) ?? reason;
-
-/** Describe an update that was trained from an older model, as in asynchronous runs. Empty for any other one. */
-export const ageOf = ({ staleness }: TaskView): string => (staleness > 0 ? `${quantity(staleness, 'models')} old` : '');
-
-/** Describe in a few words what the run is doing. */
-export function statusText(view: RunView, round: RoundView | null): string {
-  if (view.finished_at !== null) return 'ended';
-  if (view.status === 'labelling') return 'labelling the examples';
-  const helpers = round === null ? absentHelpers(view) : awaitedHelpers(round);
-  if (helpers.length > 0) {
-    const named = `the ${helpers.length === 1 ? 'helper' : 'helpers'} ${helpers.join(', ')}`;
-    return round === null ? `waiting for ${named} to join` : `round ${round.round} waits for ${named}`;
-  }
-  if (round === null) return view.status === 'waiting' ? 'round 1 has not been started' : 'planning round 1';
-  if (round.planned_at === null) return `planning round ${round.round}`;
-  if (view.visitors?.choice.taken_out.has(round.round) && round.model === null) return 'taking answers out';
-  if (view.has.visitors && round.ended_at === null)
-    return `learning from visitors: round ${round.round} has ${countedUpdates(round)} of ${quantity(round.users, 'updates')}`;
-  if (view.has.visitors && (round.failed || round.model !== null)) return `round ${round.round} has ended`;
-  const awaited = shortList(awaitedUsers(view, round.model === null ? 'update' : 'scores'), 3);
-  if (awaited !== '') return `round ${round.round} waits for ${round.model === null ? '' : 'the scores of '}${awaited}`;
-  if (round.ended_at === null && view.has.fit) return `collecting the sums of round ${round.round}`;
-  if (round.ended_at === null)
-    return `training in round ${round.round} of ${view.has_stop_rule ? 'at most ' : ''}${view.rounds_planned}`;
-  return round.model === null
-    ? `combining the updates of round ${round.round}`
-    : `evaluating the model of round ${round.round}`;
-}

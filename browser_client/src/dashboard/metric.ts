@@ -1,6 +1,9 @@
 /**
- * The metric by which the models of a run are compared: accuracy, or R² if they estimate a quantity. `Score.accuracy`
- * holds its value in both cases. Mirrors agents/core/views/metric.py.
+ * Chooses the metrics in which pages show the scores of a run.
+ *
+ * A criterion is a key such as `f1` or `recall:fraud` (runs/criterion.ts), and its `Metric` names and formats the
+ * values. The default one is the accuracy, or R² if the model estimates a quantity. `Score.accuracy` holds its value in
+ * both cases. `kind` is always a task type. Mirrors agents/core/views/metric.py.
  */
 import { scoredRounds } from '../runs/best';
 import { type TaskTraits, traitsOf } from '../runs/contents';
@@ -47,13 +50,22 @@ function namedMean(value: number | null): string {
 
 /** Return the name and the formats of a declared measure. */
 function formatted({ name, unit, is_more_better }: (typeof MEASURES)[keyof typeof MEASURES]): Metric {
-  const isPercentage = unit === 'percent';
+  const isLessBetter = !is_more_better;
+  if (unit === 'percent') {
+    return {
+      name,
+      unitOfChange: 'percentage points',
+      isLessBetter,
+      text: (value) => percent(value, 1),
+      change: (difference) => signedPoints(100 * difference),
+    };
+  }
   return {
     name,
-    unitOfChange: isPercentage ? 'percentage points' : `change of ${name}`,
-    isLessBetter: !is_more_better,
-    text: isPercentage ? (value) => percent(value, 1) : plain,
-    change: (by) => (isPercentage ? signedPoints(100 * by) : `${by >= 0 ? '+' : '−'}${plain(Math.abs(by))}`),
+    unitOfChange: `change of ${name}`,
+    isLessBetter,
+    text: plain,
+    change: (difference) => `${difference >= 0 ? '+' : '−'}${plain(Math.abs(difference))}`,
   };
 }
 
@@ -72,7 +84,8 @@ export function metricBy(criterion: string, kind: string): Metric {
     return { ...formatted(MEASURES.loss), name: classOf(criterion), isLessBetter, text: namedMean };
   }
   if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
-  const [metric, name] = [formatted(MEASURES[keyOf(criterion)]), classOf(criterion)];
+  const metric = formatted(MEASURES[keyOf(criterion)]);
+  const name = classOf(criterion);
   if (measureOf(criterion) === null) return metric;
   return { ...metric, name: name === '' ? `mean ${metric.name}` : `${metric.name} of ${displayName(name)}` };
 }
@@ -98,7 +111,14 @@ export function shownChange(metric: Pick<Metric, 'text'>, before: number, after:
 /** Return whether a change is a gain or a loss. A change that is written as zero is neither. */
 export function toneOf(metric: Metric, change: number): 'gain' | 'loss' | undefined {
   if (metric.isLessBetter === null || metric.change(Math.abs(change)) === metric.change(0)) return undefined;
-  return (metric.isLessBetter ? change < 0 : change > 0) ? 'gain' : 'loss';
+  const isBetter = metric.isLessBetter ? change < 0 : change > 0;
+  return isBetter ? 'gain' : 'loss';
+}
+
+/** Return the same for a value of which more is better, however small its change is. */
+export function toneOfGain(change: number): 'gain' | 'loss' | undefined {
+  if (change === 0) return undefined;
+  return change > 0 ? 'gain' : 'loss';
 }
 
 /** Return what to show beside accuracy and loss: the run's criterion, or the mean recall if the accuracy hides it. */
@@ -114,18 +134,20 @@ export function fitCriterion({ classes, quantity }: TaskTraits): string {
   return quantity ? DEFAULT_CRITERION : `max:${CONCORDANCE}`;
 }
 
-/** Return the `criteriaIn` of the run's newest score, or the expected ones. The first is the run's main measure. */
+/** Return the criteria that the run's newest score has, or else the expected ones. The first is the main one. */
 export function reportedCriteria(view: RunView): readonly [string, ...string[]] {
   if (view.kind === 'survival') return [fitCriterion(view.has)];
   // Own code chooses its measures, also for held-out examples on the server.
   if (view.has.held_out && view.kind !== 'code') return [DEFAULT_CRITERION, 'loss'];
-  const score =
-    scoredRounds(view).at(-1)?.score ??
-    [...view.real_users.values()].flatMap(({ evaluations }) => [...evaluations.values()]).find((it) => it.score)?.score;
-  const [main = view.has.classes || view.has.quantity ? DEFAULT_CRITERION : 'loss', ...others] = score
-    ? criteriaIn(score, view.best_by)
-    : [];
-  return [main, ...others];
+  const score = scoredRounds(view).at(-1)?.score ?? firstScoreOfSites(view);
+  const [main, ...others] = score ? criteriaIn(score, view.best_by) : [];
+  if (main !== undefined) return [main, ...others];
+  return view.has.classes || view.has.quantity ? [DEFAULT_CRITERION] : ['loss'];
+}
+
+function firstScoreOfSites(view: RunView): Score | null {
+  const evaluations = [...view.real_users.values()].flatMap((site) => [...site.evaluations.values()]);
+  return evaluations.find(({ score }) => score)?.score ?? null;
 }
 
 /** Return the criteria for which one of the runs has a curve, except the loss. */
@@ -151,7 +173,8 @@ export function scoreText(score: Score): string {
 /** Return the name of the metric that several runs share, or "score" if they have different ones. */
 export function sharedName(kinds: readonly string[]): string {
   const names = new Set(kinds.map((kind) => metricOf(kind).name));
-  return names.size > 1 ? 'score' : (([...names][0] ?? ACCURACY.name) as string);
+  if (names.size > 1) return 'score';
+  return [...names][0] ?? ACCURACY.name;
 }
 
 /** Format a value on an axis that several runs share. If they have different metrics, it has no unit. */

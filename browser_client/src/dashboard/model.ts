@@ -1,9 +1,16 @@
-/** The state of the dashboard: the current view, the list of runs and the opened runs. Components render it. */
+/**
+ * The state of the dashboard, which all components render.
+ *
+ * `Model` is a model in the sense of model and view, and has nothing to do with a trained one. It follows the URL,
+ * polls the gateway (the server of the dashboard), and keeps the opened runs. A report is the same dashboard without a
+ * gateway.
+ */
 import type { FunctionComponent } from 'preact';
 import { type ClientLine, GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
 import { feedsInTurn, RunFeed } from '../gateway/feed';
 import { openObjectCache } from '../objects/cache';
 import { ObjectStore } from '../objects/store';
+import { listedContents } from '../runs/contents';
 import { Playback } from '../runs/playback';
 import { readRecording, type RecordedRun } from '../runs/recording_file';
 import { CheckError } from '../schemas/checks';
@@ -23,6 +30,10 @@ import type { ServedSweep } from './served_sweep';
 const REFRESH_MS = 3_000;
 /** Milliseconds of event processing between two frames. With drawing, the page is then blocked for less than 50 ms. */
 const SLICE_MS = 12;
+/** Milliseconds that the browser gets between two such slices. */
+const SLICE_PAUSE_MS = 4;
+/** Milliseconds between two calls of `Model.tick`. */
+const TICK_MS = 500;
 /** Milliseconds between two drawings. While events are being processed, drawing less often finishes sooner. */
 const DRAW_MS = 250;
 const DRAW_WHILE_PROCESSING_MS = 1_000;
@@ -78,12 +89,16 @@ export type GatewayLink =
   | { readonly state: 'connecting' | 'open' | 'none' }
   | { readonly state: 'refused' | 'lost'; readonly code: string; readonly problem: string };
 
+type MakeTab = (onChange: () => void) => LazyTab | null;
+
 export class Model {
   route: Route;
   link: GatewayLink;
+  /** What the gateway says about this tab's token, such as its role. Null until it has answered. */
   me: Me | null = null;
   /** Null until the gateway has sent the list. */
   runList: readonly RunLine[] | null = null;
+  /** The connected clients. Only administrators get them. */
   clients: readonly ClientLine[] | null = null;
   /** The invited sites. Empty while their states are unknown. */
   sites: readonly SiteState[] = [];
@@ -119,9 +134,9 @@ export class Model {
   constructor(
     readonly api: GatewayApi | null,
     private readonly draw: () => void,
-    tab: (onChange: () => void) => LazyTab | null = () => null,
+    makeTab: MakeTab = () => null,
   ) {
-    this.tab = tab(() => this.changed());
+    this.tab = makeTab(() => this.changed());
     this.dataUpload = new DataUpload(api, () => this.drawNow());
     this.route = parseRoute(location.hash);
     this.link = { state: api === null ? 'none' : 'connecting' };
@@ -135,30 +150,35 @@ export class Model {
     return isLive ? this.now() : Date.parse(view.last_at ?? '');
   }
 
+  /** Draw the dashboard, and keep it up to date from now on. */
   begin(): void {
     this.route = parseRoute(location.hash);
-    addEventListener('hashchange', () => {
-      // The dashboard's address was opened again in this tab, with a new token.
-      if (/[#?&]token=/.test(location.hash)) return location.reload();
-      const before = this.route.view;
-      this.route = parseRoute(location.hash);
-      this.fileProblem = '';
-      // Compare the latest state of the runs, even if one was last shown as it was at an earlier event.
-      if (this.route.view === 'compare') for (const { playback } of this.opened.values()) playback.seek(null);
-      for (const name of runsToForget(this.opened, runsOf(this.route))) {
-        this.opened.get(name)!.feed!.close();
-        this.opened.delete(name);
-      }
-      this.#refreshAt = 0;
-      this.#process();
-      this.tick();
-      this.drawNow();
-      moveFocus(before, this.route.view);
-    });
+    addEventListener('hashchange', () => this.#onNewAddress());
     document.addEventListener('visibilitychange', () => this.#setVisible(document.visibilityState === 'visible'));
     this.#setVisible(document.visibilityState === 'visible');
-    setInterval(() => this.tick(), 500);
+    setInterval(() => this.tick(), TICK_MS);
     this.drawNow();
+  }
+
+  #onNewAddress(): void {
+    // The dashboard's address was opened again in this tab, with a new token.
+    if (/[#?&]token=/.test(location.hash)) return location.reload();
+    const before = this.route.view;
+    this.route = parseRoute(location.hash);
+    this.fileProblem = '';
+    // Compare the latest state of the runs, even if one was last shown as it was at an earlier event.
+    if (this.route.view === 'compare') {
+      for (const { playback } of this.opened.values()) playback.seek(null);
+    }
+    for (const name of runsToForget(this.opened, runsOf(this.route))) {
+      this.opened.get(name)!.feed!.close();
+      this.opened.delete(name);
+    }
+    this.#refreshAt = 0;
+    this.#process();
+    this.tick();
+    this.drawNow();
+    moveFocus(before, this.route.view);
   }
 
   go(route: Route): void {
@@ -195,15 +215,15 @@ export class Model {
 
   /** The listed runs whose examples are on the server. A tab can train their users, or start a run like them. */
   get runsForTabs(): readonly RunLine[] {
-    return (this.runList ?? []).filter((line) => !line.is_at_sites && !line.has_visitors);
+    return (this.runList ?? []).filter((line) => listedContents(line).labels);
   }
 
   /** The run with visitors that this tab can join: that of its token, or else the only open run. */
   get visitedRun(): string | null {
-    const [run, other] = this.me?.run ? [this.me.run] : openRuns(this.runList ?? []);
-    return !other && this.hasRole('train') && this.runList?.find((line) => line.run === run)?.has_visitors
-      ? run!
-      : null;
+    const candidates = this.me?.run ? [this.me.run] : openRuns(this.runList ?? []);
+    if (candidates.length !== 1 || !this.hasRole('train')) return null;
+    const line = this.runList?.find(({ run }) => run === candidates[0]);
+    return line && listedContents(line).places ? line.run : null;
   }
 
   /** Open files as recordings. If there is only one, show its run. */
@@ -277,7 +297,8 @@ export class Model {
       }
       const showsClients = view === 'run' || view === 'runs';
       if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
-      const showsSites = view === 'runs' || view === 'new' || (shown?.playback.view.real_users.size ?? 0) > 0;
+      const hasSites = shown !== undefined && shown.playback.view.real_users.size > 0;
+      const showsSites = view === 'runs' || view === 'new' || hasSites;
       // The states are an addition, and a proxy may not pass their path.
       if (showsSites && this.me.run === null) this.sites = await api.sites().catch(() => []);
     } catch (error) {
@@ -299,8 +320,10 @@ export class Model {
 
   /** Open the feeds of the runs that are on screen and have not ended. Close all others. */
   #updateFeeds(): void {
-    const feeds = [...this.opened.values()].flatMap((run) => run.feed ?? []);
-    const wanted = [...this.opened.values()].flatMap((run) => (this.#needsFeed(run) ? (run.feed ?? []) : []));
+    const runs = [...this.opened.values()];
+    const feeds = runs.flatMap((run) => run.feed ?? []);
+    const needing = runs.filter((run) => this.#needsFeed(run));
+    const wanted = needing.flatMap((run) => run.feed ?? []);
     const chosen = feedsInTurn(wanted, performance.now());
     for (const feed of feeds) if (!chosen.includes(feed)) feed.close();
     for (const feed of chosen) feed.open();
@@ -326,9 +349,11 @@ export class Model {
     this.#isProcessing = true;
     const slice = (): void => {
       let hasMore = false;
-      for (const { playback } of this.opened.values()) hasMore = playback.work(SLICE_MS) || hasMore;
+      for (const { playback } of this.opened.values()) {
+        if (playback.work(SLICE_MS)) hasMore = true;
+      }
       this.changed();
-      if (hasMore) setTimeout(slice, 4);
+      if (hasMore) setTimeout(slice, SLICE_PAUSE_MS);
       else this.#isProcessing = false;
     };
     slice();

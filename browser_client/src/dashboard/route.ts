@@ -44,39 +44,57 @@ export function parseRoute(hash: string): Route {
     .split('/')
     .filter((part) => part !== '')
     .map(decoded);
-  const [first, run, second, third, fourth, user, last] = parts;
-  if (first === undefined || (first === 'runs' && run === undefined)) return { view: 'runs' };
-  if (first === 'runs' && run !== undefined) {
-    const number = Number(third);
-    if (second === undefined) return { view: 'run', run };
-    if (second === 'settings') return { view: 'settings', run };
-    if (second === 'events') {
-      return {
-        view: 'events',
-        run,
-        filter: parameters.get('filter') ?? '',
-        sequence: Number.isInteger(number) ? number : null,
-      };
-    }
-    if (second === 'rounds' && Number.isInteger(number) && number >= 1) {
-      if (fourth === 'users' && user !== undefined) {
-        return { view: last === 'audit' ? 'audit' : 'user', run, round: number, user };
-      }
-      if (fourth === undefined || fourth === 'users') return { view: 'round', run, round: number };
-    }
-  }
-  if (first === 'compare') return { view: 'compare', runs: parts.slice(1) };
-  if (first === 'sweep' && run === undefined) return { view: 'sweep' };
-  if (first === 'new') {
-    const form = newRun(WAYS.find((way) => way === run));
-    if (form.way === 'visitors' && second !== undefined) return { ...form, requested: second };
-    return { ...form, like: parameters.get('like') ?? '', data: parameters.get('data') ?? '' };
-  }
-  if (first === 'train' && run === 'own') return { view: 'own', ...(second !== undefined && { first: second }) };
-  if (first === 'train') return { view: 'train' };
-  return { view: 'unknown', address: hash };
+  return routeOf(parts, parameters) ?? { view: 'unknown', address: hash };
 }
 
+function routeOf([section, ...below]: readonly string[], parameters: URLSearchParams): Route | null {
+  switch (section) {
+    case undefined:
+    case 'runs':
+      return routeBelowRuns(below, parameters);
+    case 'compare':
+      return { view: 'compare', runs: below };
+    case 'sweep':
+      return below.length === 0 ? { view: 'sweep' } : null;
+    case 'new': {
+      const [wayName, requested] = below;
+      const form = newRun(WAYS.find((way) => way === wayName));
+      if (form.way === 'visitors' && requested !== undefined) return { ...form, requested };
+      return { ...form, like: parameters.get('like') ?? '', data: parameters.get('data') ?? '' };
+    }
+    case 'train': {
+      const [page, first] = below;
+      if (page !== 'own') return { view: 'train' };
+      return first === undefined ? { view: 'own' } : { view: 'own', first };
+    }
+    default:
+      return null;
+  }
+}
+
+/** Parse the parts after `#/runs/`. */
+function routeBelowRuns(parts: readonly string[], parameters: URLSearchParams): Route | null {
+  const [run, page, numberText, ...belowRound] = parts;
+  if (run === undefined) return { view: 'runs' };
+  if (page === undefined) return { view: 'run', run };
+  if (page === 'settings') return { view: 'settings', run };
+  const number = Number(numberText);
+  if (page === 'events') {
+    return {
+      view: 'events',
+      run,
+      filter: parameters.get('filter') ?? '',
+      sequence: Number.isInteger(number) ? number : null,
+    };
+  }
+  if (page !== 'rounds' || !Number.isInteger(number) || number < 1) return null;
+  const [list = 'users', user, pageOfUser] = belowRound;
+  if (list !== 'users') return null;
+  if (user === undefined) return { view: 'round', run, round: number };
+  return { view: pageOfUser === 'audit' ? 'audit' : 'user', run, round: number, user };
+}
+
+/** Return the URL hash of a view. This is the inverse of `parseRoute`. */
 export function hrefOf(route: Route): string {
   switch (route.view) {
     case 'runs':
@@ -119,7 +137,8 @@ export const runOf = (route: Route): string | null => ('run' in route ? route.ru
 /** Return all runs whose data the view shows. */
 export function runsOf(route: Route): readonly string[] {
   if (route.view === 'compare') return route.runs;
-  return 'run' in route ? [route.run] : route.view === 'new' ? [route.like] : [];
+  if (route.view === 'new') return [route.like];
+  return 'run' in route ? [route.run] : [];
 }
 
 function decoded(part: string): string {

@@ -1,4 +1,7 @@
-/** The sweep whose folder serves the dashboard, as `fedbus sweep --dashboard` does. */
+/**
+ * Talks to the server of `fedbus sweep --dashboard`. A sweep simulates a run for each combination of some settings. Its
+ * server has no gateway, and offers only the files in the sweep's folder.
+ */
 import { sleep } from '../objects/requests';
 import { readRecording } from '../runs/recording_file';
 import { CheckError, parseJson } from '../schemas/checks';
@@ -7,6 +10,13 @@ import type { Model } from './model';
 
 /** Milliseconds between requests. `fedbus sweep` writes the state as often. */
 const REFRESH_MS = 1_000;
+/**
+ * A request also fails when the computer is suspended, so only the second failure in a row means that the server has
+ * ended.
+ */
+const FAILURES_AT_END = 2;
+/** The status with which the server ends a long poll while it is still running. */
+const NO_CONTENT = 204;
 
 const mark = (): HTMLMetaElement | null => document.querySelector('meta[name="fedbus-sweep"]');
 
@@ -52,13 +62,12 @@ export class ServedSweep {
 
   /** Wait for the answer that the server gives when it ends. It contains the last state. */
   async #awaitEnd(): Promise<void> {
-    // A request also fails when the computer is suspended, so only the second failure in a row means that the server has
-    // ended without an answer.
-    for (let failures = 0; failures < 2;) {
+    let failures = 0;
+    while (failures < FAILURES_AT_END) {
       try {
         const response = await fetch('end');
         failures = 0;
-        if (response.status === 204) continue;
+        if (response.status === NO_CONTENT) continue;
         if (response.ok) this.state = parseJson(await response.text(), SweepState, 'sweep');
         break;
       } catch {

@@ -22,6 +22,7 @@ const PLAIN_GROUPS = new Map([
   ['Aggregation', 'How updates are combined'],
 ]);
 
+/** Return the label of a setting. `path` is its dotted name, such as `quorum.fraction`. */
 export const labelOf = (path: string): string =>
   labels.get(path) ?? capital(keyOf(path).replaceAll('_', ' ').replaceAll('.', ': '));
 

@@ -38,8 +38,8 @@ class Tab implements LazyTab {
 
   loadOwnPage(isVisit: boolean): Promise<FunctionComponent> {
     const loading = isVisit
-      ? import('./pages/visit').then((it) => it.VisitPage)
-      : import('./pages/own').then((it) => it.OwnPage);
+      ? import('./pages/visit').then((module) => module.VisitPage)
+      : import('./pages/own').then((module) => module.OwnPage);
     loading.catch(reloadIfReplaced);
     return loading;
   }

@@ -23,6 +23,10 @@ const EXACT_DIGITS = 4;
 const TIME_DECIMALS = 4;
 /** Numbers of an array to show in its cell. */
 const MAX_NUMBERS = 3;
+/** Digits to show of a value that was not standardised. The seventh digit of a float32 can be wrong. */
+const UNSCALED_DIGITS = 6;
+/** The most decimals of any value, which keeps `toFixed` within its range. */
+const MAX_DECIMALS = 20;
 
 /**
  * Return the columns of examples with `size` values. Without a schema, each value is a column. A schema or a scaling
@@ -30,15 +34,15 @@ const MAX_NUMBERS = 3;
  */
 export function shownColumns(size: number, { schema, scaling }: TableOrigin): readonly ShownColumn[] {
   const units = scaling?.mean.length === size ? scaling : null;
-  const original = (values: Float32Array, at: number): Original =>
-    units === null
-      ? { value: Number(values[at]!.toPrecision(6)), decimals: 6 }
-      : originalValue(values[at]!, units.mean[at]!, units.deviation[at]!);
+  const original = (values: Float32Array, index: number): Original => {
+    if (units !== null) return originalValue(values[index]!, units.mean[index]!, units.deviation[index]!);
+    return { value: Number(values[index]!.toPrecision(UNSCALED_DIGITS)), decimals: UNSCALED_DIGITS };
+  };
   const widths = schema?.columns.map(widthOf) ?? [];
   if (schema === null || widths.reduce((sum, width) => sum + width, 0) !== size) {
-    return Array.from({ length: size }, (_, at) => ({
-      name: units?.columns[at] ?? `value ${at + 1}`,
-      format: (values) => String(original(values, at).value),
+    return Array.from({ length: size }, (_, index) => ({
+      name: units?.columns[index] ?? `value ${index + 1}`,
+      format: (values) => String(original(values, index).value),
     }));
   }
   let next = 0;
@@ -50,7 +54,7 @@ export function shownColumns(size: number, { schema, scaling }: TableOrigin): re
       format: (values) =>
         formatCell(
           column,
-          Array.from({ length: widths[index]! }, (_, at) => original(values, first + at)),
+          Array.from({ length: widths[index]! }, (_, offset) => original(values, first + offset)),
         ),
     };
   });
@@ -63,7 +67,7 @@ interface Original {
 }
 
 function originalValue(value: number, mean: number, deviation: number): Original {
-  const decimals = Math.max(0, Math.min(20, EXACT_DIGITS - Math.floor(Math.log10(deviation))));
+  const decimals = Math.max(0, Math.min(MAX_DECIMALS, EXACT_DIGITS - Math.floor(Math.log10(deviation))));
   return { value: Number((value * deviation + mean).toFixed(decimals)), decimals };
 }
 
@@ -71,16 +75,18 @@ function formatCell(column: Column, values: readonly Original[]): string {
   const [{ value, decimals }] = values as [Original];
   switch (column.type) {
     case 'category': {
-      const chosen = values.findIndex((each) => each.value > 0.5);
+      // A category is one-hot encoded.
+      const chosen = values.findIndex((indicator) => indicator.value > 0.5);
       return chosen < 0 ? NONE : (column.categories[chosen] ?? 'other');
     }
     case 'yes-no':
       // A value between the two replaces a missing word.
-      return value === 1 ? 'yes' : value === 0 ? 'no' : NONE;
+      if (value === 1) return 'yes';
+      return value === 0 ? 'no' : NONE;
     case 'date':
       return formatDate(timeOf(column.first) + value * MS_PER_DAY, decimals >= TIME_DECIMALS);
     case 'number': {
-      const numbers = values.slice(0, MAX_NUMBERS).map((each) => each.value);
+      const numbers = values.slice(0, MAX_NUMBERS).map((original) => original.value);
       return numbers.join(', ') + (values.length > MAX_NUMBERS ? ', …' : '');
     }
   }

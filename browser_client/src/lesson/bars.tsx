@@ -1,7 +1,7 @@
-/** The parts with which a person tries a model: a button for photos, the photo, and a bar for each thing. */
+/** The parts with which a pupil tries a lesson's model on a photo. The lesson calls the model's classes things. */
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import type { Guess } from '../training/own_examples';
+import type { Guess } from '../training/logits';
 import { drawCentre } from '../training/shrink';
 import './bars.css';
 
@@ -47,7 +47,9 @@ export function Picture({ photo, name, side }: { photo: Blob; name: string; side
       if (isShown && canvas.current) drawCentre(canvas.current.getContext('2d')!, bitmap);
       else bitmap.close();
     });
-    return () => void (isShown = false);
+    return () => {
+      isShown = false;
+    };
   }, [photo]);
   return <canvas ref={canvas} class="picture" width={side} height={side} role="img" aria-label={name} />;
 }
@@ -71,10 +73,11 @@ export function Bars({ photo, things, guesses }: BarsProps): JSX.Element {
         {best !== undefined && <bdi>{things[best]}</bdi>}
       </p>
       <ul aria-label="How sure the model is">
-        {things.map((thing, at) => {
-          const percent = Math.round(100 * (guesses?.find(({ index }) => index === at)?.share ?? 0));
+        {things.map((thing, thingIndex) => {
+          const guess = guesses?.find(({ index }) => index === thingIndex);
+          const percent = Math.round(100 * (guess?.share ?? 0));
           return (
-            <li key={at} style={{ '--here': `var(--run-${at})`, '--share': `${percent}%` }}>
+            <li key={thingIndex} style={{ '--here': `var(--run-${thingIndex})`, '--share': `${percent}%` }}>
               <bdi>{thing}</bdi> <span>{guesses && `${percent}%`}</span>
             </li>
           );

@@ -1,4 +1,7 @@
-/** Follows a lesson by long polling, which needs no connection that a locked phone could lose. */
+/**
+ * Follows the state of a lesson by long polling, which needs no connection that a locked phone could lose. Each view of
+ * that state has a tag. The server answers when the tag differs from the one in the request, or after `POLL_S` seconds.
+ */
 import { GatewayError, readAnswer } from '../gateway/answers';
 import { REFUSAL_CODES } from '../gateway/api';
 import { authorizedFetch, sleep } from '../objects/requests';

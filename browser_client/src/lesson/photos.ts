@@ -3,6 +3,7 @@ import { drawCentre } from '../training/shrink';
 
 /** Height and width of a shrunken photo, in pixels. The model takes no more. */
 const SIDE = 256;
+const JPEG_QUALITY = 0.9;
 
 /** Return the central square of a photo or of a camera's frame as a JPEG, or null if the browser cannot read it. */
 export async function shrunk(photo: ImageBitmapSource): Promise<Blob | null> {
@@ -14,5 +15,5 @@ export async function shrunk(photo: ImageBitmapSource): Promise<Blob | null> {
   context.fillStyle = '#fff';
   context.fillRect(0, 0, SIDE, SIDE);
   drawCentre(context, bitmap);
-  return new Promise((resolve) => canvas.toBlob(resolve, 'image/jpeg', 0.9));
+  return new Promise((resolve) => canvas.toBlob(resolve, 'image/jpeg', JPEG_QUALITY));
 }

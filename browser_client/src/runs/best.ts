@@ -1,4 +1,10 @@
-/** The scores of a run's models, its best round, and its result. Mirrors agents/core/views/best.py. */
+/**
+ * Decides which of a run's evaluated models is the best, and which score counts as its result.
+ *
+ * The held-out examples have two halves. The selection half chooses the round, and the report half measures it without
+ * the bias of that choice. Small and old runs have no halves. `best_by` is the run's criterion, such as the accuracy.
+ * Mirrors agents/core/views/best.py.
+ */
 import type { Halves, Score } from '../schemas/generated/events';
 import { merit } from './criterion';
 import type { RunView } from './run_view';
@@ -18,7 +24,7 @@ export function scoredRounds(view: RunView): ScoredRound[] {
     .sort((a, b) => a.round - b.round);
 }
 
-/** Return those up to the shared model, which the operator of a run with visitors can set back. */
+/** Return the evaluated models. If the run shares one with web pages, leave out those after it. */
 export const keptRounds = (view: RunView): ScoredRound[] =>
   scoredRounds(view).filter(({ round }) => round <= (view.visitors?.shared_round ?? round));
 
@@ -30,20 +36,25 @@ export const areComparable = ({ pooled }: RunView, a: number, b: number): boolea
  * Return the round with the best value of `best_by` on the selection half, then the lowest loss and number. If a round
  * has no halves, all examples decide, and the result has none either. Returns null before the first evaluation.
  * Only rounds that are comparable with the newest one compete. Own code may lack the value: then none is best.
- * A round of a fit only leads to the next one, so the newest is the best.
+ * Without interim models, a round only leads to the next one, so the newest is the best.
  */
 export function bestRound(view: RunView): ScoredRound | null {
-  if (view.has.fit) return scoredRounds(view).at(-1) ?? null;
-  const scored = scoredRounds(view)
-    .filter(({ round }, _, all) => areComparable(view, round, all.at(-1)!.round))
+  const scored = scoredRounds(view);
+  const newest = scored.at(-1);
+  if (newest === undefined) return null;
+  if (!view.has.interim_models) return newest;
+
+  let candidates = scored
+    .filter(({ round }) => areComparable(view, round, newest.round))
     .filter(({ score }) => view.has.held_out || merit(score, view.best_by) > -Infinity);
-  const rounds = scored.every(({ halves }) => halves !== null)
-    ? scored
-    : scored.map((each) => ({ ...each, halves: null }));
+  if (candidates.some(({ halves }) => halves === null)) {
+    candidates = candidates.map((candidate) => ({ ...candidate, halves: null }));
+  }
   const selection = ({ halves, score }: ScoredRound): Score => halves?.selection ?? score;
-  const order = (a: Score, b: Score): number =>
+  const bestFirst = (a: Score, b: Score): number =>
     merit(b, view.best_by) - merit(a, view.best_by) || merit(b, 'loss') - merit(a, 'loss');
-  return rounds.sort((a, b) => order(selection(a), selection(b)))[0] ?? null;
+  candidates.sort((a, b) => bestFirst(selection(a), selection(b)));
+  return candidates[0] ?? null;
 }
 
 /** Return true if the model's result is its score on the report half, because the other half decides on stopping. */

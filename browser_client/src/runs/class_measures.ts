@@ -1,11 +1,12 @@
 /**
- * Precision, recall, F1 and AUC of each class, and which classes are rare. Mirrors
- * agents/core/learning/class_measures.py and agents/core/views/classes.py.
+ * Measures each class of a classifier from its confusion matrix: precision, recall, F1, AUC, and whether it is rare.
+ * Mirrors agents/core/learning/class_measures.py and agents/core/views/classes.py.
  */
 import { RARE_SHARE, SHOWN_RARE_CLASSES } from '../schemas/generated/results';
 import { traitsOf } from './contents';
-import { type ClassMeasure, classOf, CLASS_MEASURE_KEYS } from './criterion';
+import { CLASS_MEASURE_KEYS, type ClassMeasure, classOf } from './criterion';
 import type { ClassResults } from './details';
+import { mean, sum } from './statistics';
 
 /** Values from 0 to 1. Earlier versions recorded no AUC. */
 export type Measures = Readonly<Record<ClassMeasure, number | null>>;
@@ -18,7 +19,7 @@ export interface MeasuredClass extends Measures {
 }
 
 /** Keeps results, because each drawing needs them and a matrix can have a million cells. */
-const known = new WeakMap<object, readonly MeasuredClass[]>();
+const measuredByMatrix = new WeakMap<object, readonly MeasuredClass[]>();
 
 /** Return the measures of the classes that have held-out examples, in the model's order. */
 export function measuredClasses(details: ClassResults, model: 'base' | 'updated'): readonly MeasuredClass[] {
@@ -26,22 +27,24 @@ export function measuredClasses(details: ClassResults, model: 'base' | 'updated'
   const measure = (name: string, index: number): MeasuredClass[] => {
     const examples = sum(confusion[index] ?? []);
     if (examples === 0) return [];
-    const [hits, guesses] = [confusion[index]![index] ?? 0, sum(confusion.map((row) => row[index] ?? 0))];
-    const [precision, recall, f1] = [hits / Math.max(guesses, 1), hits / examples, (2 * hits) / (examples + guesses)];
+    const hits = confusion[index]![index] ?? 0;
+    const guesses = sum(confusion.map((row) => row[index] ?? 0));
+    const precision = hits / Math.max(guesses, 1);
+    const recall = hits / examples;
+    const f1 = (2 * hits) / (examples + guesses);
     return [{ name, index, examples, precision, recall, f1, auc: auc[index] ?? null }];
   };
-  if (!known.has(confusion)) known.set(confusion, details.classes.flatMap(measure));
-  return known.get(confusion)!;
+  if (!measuredByMatrix.has(confusion)) measuredByMatrix.set(confusion, details.classes.flatMap(measure));
+  return measuredByMatrix.get(confusion)!;
 }
-
-export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
 /** Return the unweighted mean of each measure over the classes that have it. */
 export function meansOf(classes: readonly Measures[]): Measures {
-  const mean = (values: readonly number[]): number | null => (values.length > 0 ? sum(values) / values.length : null);
-  return Object.fromEntries(
-    CLASS_MEASURE_KEYS.map((key) => [key, mean(classes.flatMap((each) => each[key] ?? []))]),
-  ) as Measures;
+  const means = CLASS_MEASURE_KEYS.map((key) => {
+    const values = classes.flatMap((measures) => measures[key] ?? []);
+    return [key, mean(values)];
+  });
+  return Object.fromEntries(means) as Measures;
 }
 
 /** A model that always answers with the most frequent class. */
@@ -55,29 +58,28 @@ export interface Guess {
 /** Return the guess for these classes, or null if fewer than two have examples. */
 export function guessOf(measured: readonly MeasuredClass[]): Guess | null {
   if (measured.length < 2) return null;
-  const largest = measured.reduce((most, each) => (each.examples > most.examples ? each : most));
+  const largest = measured.reduce((most, candidate) => (candidate.examples > most.examples ? candidate : most));
   const share = largest.examples / sum(measured.map(({ examples }) => examples));
   const always = { precision: share, recall: 1, f1: (2 * share) / (1 + share), auc: 0.5 };
   const never = { precision: 0, recall: 0, f1: 0, auc: 0.5 };
-  const classes = measured.map((each) => ({ ...each, ...(each === largest ? always : never) }));
+  const classes = measured.map((candidate) => ({ ...candidate, ...(candidate === largest ? always : never) }));
   return { name: largest.name, classes, values: new Map(Object.entries({ accuracy: share, ...meansOf(classes) })) };
 }
 
-/** Return the rare classes, the rarest first. */
+/** Return the classes that have at most `RARE_SHARE` of an average class's examples, the rarest first. */
 export function rareClasses(classes: readonly MeasuredClass[]): MeasuredClass[] {
   const total = sum(classes.map(({ examples }) => examples));
   const rare = classes.filter(({ examples }) => examples * classes.length <= RARE_SHARE * total);
   return rare.sort((a, b) => a.examples - b.examples);
 }
 
-/** Return the classes that a summary begins with: that of `best_by`, then the rarest. Most next tokens are rare. */
+/** Return the classes that a summary begins with: the one that the criterion `best_by` names, then the rarest. */
 export function leadingClasses(
   classes: readonly MeasuredClass[],
   { kind, best_by }: { readonly kind: string; readonly best_by: string },
 ): readonly MeasuredClass[] {
   const chosen = classes.filter(({ name }) => name !== '' && name === classOf(best_by));
-  return [...new Set([...chosen, ...(traitsOf(kind).named_classes ? rareClasses(classes) : [])])].slice(
-    0,
-    SHOWN_RARE_CLASSES,
-  );
+  // The classes of a language model are tokens, and most of those are rare.
+  const rare = traitsOf(kind).named_classes ? rareClasses(classes) : [];
+  return [...new Set([...chosen, ...rare])].slice(0, SHOWN_RARE_CLASSES);
 }

@@ -1,6 +1,9 @@
-/** The bytes and seconds that the rounds of a run cost. Mirrors agents/core/views/cost.py, which says what counts. */
-import { TOKENIZER } from '../schemas/generated/constants';
-import type { Manifest } from '../schemas/generated/manifest';
+/**
+ * Counts the bytes and seconds that the rounds of a run cost.
+ *
+ * Users upload their updates and download the model. Some strategies add a state for each user, and SCAFFOLD adds a
+ * control variate. Examples, rejected updates and one-time downloads do not count. Mirrors agents/core/views/cost.py.
+ */
 import { encodedSize } from '../training/encoding';
 import type { DataOf, KnownEvent } from './entry';
 import { secondsBetween } from './timing';
@@ -19,33 +22,20 @@ export class RunCost {
   total: Cost = { bytes_up: 0, bytes_down: 0, seconds: 0 };
   #newest = 0;
   #started: DataOf<'fedbus.run.started'> | null = null;
-  readonly #plans = new Map<number, readonly [DataOf<'fedbus.round.planned'>, string]>();
+  readonly #plans = new Map<number, { readonly plan: DataOf<'fedbus.round.planned'>; readonly time: string }>();
 
   /** Apply one event of the run. Applying it twice changes nothing. */
   fold({ type, data }: KnownEvent, time: string): void {
     if (type === 'fedbus.run.started') this.#started = data;
-    else if (type === 'fedbus.round.planned' && !this.#plans.has(data.round)) this.#plans.set(data.round, [data, time]);
+    else if (type === 'fedbus.round.planned' && !this.#plans.has(data.round))
+      this.#plans.set(data.round, { plan: data, time });
     else if (type === 'fedbus.model.published' && !this.rounds.has(data.round)) this.#count(data, time);
   }
 
   #count({ round, updates }: DataOf<'fedbus.model.published'>, time: string): void {
     const planned = this.#plans.get(round);
     if (this.#started === null || planned === undefined) return;
-    const [plan, plannedAt] = planned;
-    const { strategy, training, protection } = this.#started.config;
-    const keepsState = strategy === 'scaffold' || training.personal.length > 0 || training.ditto > 0;
-    const hasControl = strategy === 'scaffold' && plan.server_state !== null;
-    const hasState = keepsState && (round > 1 || this.#started.forked_from !== null);
-    // Control variates and states are float32 vectors as long as the model.
-    const vector = plan.base_model.size;
-    const unmasked = plan.sums === 0 ? training.encoding : 'sums';
-    const update = encodedSize(protection === null ? unmasked : 'masked', plan.sums || Math.floor(vector / 4));
-    const sends = Number(this.#started.partition !== 'central');
-    const cost = {
-      bytes_up: sends * updates * (update + vector * Number(keepsState)),
-      bytes_down: sends * plan.users * vector * (1 + Number(hasControl) + Number(hasState)),
-      seconds: secondsBetween(plannedAt, time)!,
-    };
+    const cost = { ...trafficOf(this.#started, planned.plan, updates), seconds: secondsBetween(planned.time, time)! };
     this.rounds.set(round, cost);
     if (round < this.#newest) return;
     this.#newest = round;
@@ -54,11 +44,29 @@ export class RunCost {
   }
 }
 
-/** Rough size of the compressed engine and scripts in a browser without a GPU. */
-const ENGINE_BYTES = 4e6;
+/** Return the bytes of a round whose model is made of this number of updates. */
+function trafficOf(
+  started: DataOf<'fedbus.run.started'>,
+  plan: DataOf<'fedbus.round.planned'>,
+  updates: number,
+): Omit<Cost, 'seconds'> {
+  // The central baseline has all examples in one place.
+  if (started.partition === 'central') return { bytes_up: 0, bytes_down: 0 };
+  const { strategy, training, protection } = started.config;
+  const keepsState = strategy === 'scaffold' || training.personal.length > 0 || training.ditto > 0;
+  const hasControl = strategy === 'scaffold' && plan.server_state !== null;
+  const hasState = keepsState && (plan.round > 1 || started.forked_from !== null);
+  // Control variates and states are float32 vectors as long as the model.
+  const vectorBytes = plan.base_model.size;
 
-/** Estimate what a visitor downloads once, before its first prediction. That is far more than the cost of the rounds. */
-export function visitorBytes({ engines, files }: Manifest): number {
-  const roles = new Set([...(engines['step'] ?? Object.keys(files)), 'trainable', TOKENIZER]);
-  return [...roles].reduce((bytes, role) => bytes + (files[role]?.size ?? 0), ENGINE_BYTES);
+  // An update contains either `plan.sums` sums, or a change for each parameter.
+  const values = plan.sums || Math.floor(vectorBytes / Float32Array.BYTES_PER_ELEMENT);
+  const unmasked = plan.sums === 0 ? training.encoding : 'sums';
+  let upload = encodedSize(protection === null ? unmasked : 'masked', values);
+  if (keepsState) upload += vectorBytes;
+
+  let download = vectorBytes;
+  if (hasControl) download += vectorBytes;
+  if (hasState) download += vectorBytes;
+  return { bytes_up: updates * upload, bytes_down: plan.users * download };
 }

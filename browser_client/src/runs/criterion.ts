@@ -1,6 +1,8 @@
 /**
- * Criteria for models, such as `accuracy`, `f1` or `recall:fraud`. A run's setting `best_by` is one. Mirrors
- * agents/core/schemas/criterion.py.
+ * Reads the criteria by which models are compared. A run's setting `best_by` is such a criterion.
+ *
+ * A criterion is a measure (`accuracy`, `f1`), a measure of one class (`recall:fraud`), or a named mean (`min:rmse`). A
+ * named mean is a metric that the users' own training code returns. Mirrors agents/core/schemas/criterion.py.
  */
 import type { Score } from '../schemas/generated/events';
 import { MEASURES } from '../schemas/generated/measures';
@@ -22,7 +24,7 @@ export const needsClasses = (criterion: string): boolean => MEASURES[keyOf(crite
 export const measureOf = (criterion: string): ClassMeasure | null =>
   CLASS_MEASURE_KEYS.find((measure) => measure === criterion.split(':')[0]) ?? null;
 
-/** Return the name of the class, or an empty text if all classes count. */
+/** Return the name after the colon, which is that of a class or of a named mean. It is empty if all classes count. */
 export const classOf = (criterion: string): string => criterion.split(':').slice(1).join(':');
 
 /** Begins the criterion of a mean of own code whose better direction is unknown. Only displays use it. */
@@ -37,7 +39,10 @@ export function isMoreBetter(criterion: string): boolean | null {
   return MEASURES[keyOf(criterion)].is_more_better;
 }
 
-/** Return those of accuracy, loss and named means that a score has, in this order. `best_by` names its own mean. */
+/**
+ * Return the criteria for which a score has a value: accuracy, loss and named means, in this order. A mean that
+ * `best_by` names keeps its `min:` or `max:`.
+ */
 export function criteriaIn(score: Score, best_by: string = DEFAULT_CRITERION): string[] {
   const declared = ['accuracy', 'loss'].filter((key) => valueIn(score, key, key) !== null);
   const names = Object.keys(score.metrics).filter((name) => name !== 'loss');
@@ -57,7 +62,7 @@ export function valueIn(score: Score | null | undefined, criterion: string, best
 /** Return the mean that own code has returned under a name. One that fits a field is stored there. */
 function returned(score: Score, name: string): number | null {
   if (Object.hasOwn(score.metrics, name)) return score.metrics[name]!;
-  const key = MEASURE_KEYS.find((each) => each === name);
+  const key = MEASURE_KEYS.find((measure) => measure === name);
   return key === undefined ? null : score[key];
 }
 

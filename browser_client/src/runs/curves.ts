@@ -1,4 +1,4 @@
-/** The points of curves: the quality of a run's models by round or by time, and the training loss of a task. */
+/** Computes the points of the dashboard's learning curves, for a whole run or for a single task. */
 import { MAX_LOSSES } from '../schemas/generated/constants';
 import type { ReportedMetrics } from '../schemas/generated/events';
 import { valueIn } from './criterion';
@@ -47,10 +47,14 @@ export interface LossCurve {
  */
 export function lossCurve(losses: ReportedMetrics['losses'], first: number | null, last: number | null): LossCurve {
   const isComplete = losses.length > 0 && losses.length < MAX_LOSSES;
-  const known = losses.length > 0 ? losses : [first, last];
-  const position = (at: number): number => (isComplete ? at + 1 : Math.round((1_000 * at) / (known.length - 1)) / 10);
+  const reported = losses.length > 0 ? losses : [first, last];
+  const position = (index: number): number => {
+    if (isComplete) return index + 1;
+    const perMille = Math.round((1_000 * index) / (reported.length - 1));
+    return perMille / 10;
+  };
   return {
     unit: isComplete ? 'step' : 'progress in %',
-    points: known.flatMap((loss, at) => (loss === null ? [] : [[position(at), loss] as const])),
+    points: reported.flatMap((loss, index) => (loss === null ? [] : [[position(index), loss] as const])),
   };
 }

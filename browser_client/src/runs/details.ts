@@ -1,7 +1,11 @@
-/** Results by class for the base model and an evaluated model. Each event `model.evaluated` refers to such data. */
+/**
+ * Reads the details of an evaluation: the results by class of the base model and of the evaluated model. They are too
+ * large for an event, so each `model.evaluated` refers to a stored object with them.
+ */
 import { parseJson } from '../schemas/checks';
 import { type ClassScores, Details, UNEVEN_RATIO } from '../schemas/generated/results';
 import { wordFor } from '../schemas/tokens';
+import { sum } from './statistics';
 
 /** The results of a model by class, with all rows of its confusion matrix. */
 type FullScores = Omit<ClassScores, 'confusion'> & { readonly confusion: readonly (readonly number[])[] };
@@ -39,8 +43,9 @@ export const pointsGained = ({ base, final }: ClassChange): number => 100 * (fin
 /** Return all classes that have held-out examples, in the model's order. */
 export function changes({ classes, base, updated }: ClassResults): readonly ClassChange[] {
   return classes.flatMap((name, index) => {
-    const [before, after] = [base.per_class[index] ?? null, updated.per_class[index] ?? null];
-    const examples = base.confusion[index]?.reduce((sum, count) => sum + count, 0) ?? 0;
+    const before = base.per_class[index] ?? null;
+    const after = updated.per_class[index] ?? null;
+    const examples = sum(base.confusion[index] ?? []);
     if (before === null || after === null) return [];
     return [{ index, name: displayName(name), examples, base: before, final: after }];
   });
@@ -58,12 +63,6 @@ export function displayName(name: string): string {
   return wordFor(name) ?? (name.split(',')[0] || name);
 }
 
-/** Format a change in whole points. Below one point it keeps a digit, so that a small loss is not shown as 0. */
-export function formatPoints(points: number): string {
-  const size = Math.abs(points) >= 1 ? Math.abs(points).toFixed(0) : Math.abs(points).toPrecision(1);
-  return points === 0 ? '0' : `${points > 0 ? '+' : '−'}${size}`;
-}
-
 /**
  * Return the most frequent class and its share of the examples. A model that always predicts this class has that
  * accuracy. Returns null for balanced classes, where the share is below `UNEVEN_RATIO` times the average.
@@ -71,12 +70,9 @@ export function formatPoints(points: number): string {
 export function majorityBaseline(
   classes: readonly ClassChange[],
 ): { readonly name: string; readonly share: number } | null {
-  const total = classes.reduce((sum, { examples }) => sum + examples, 0);
-  const majority = classes.reduce<ClassChange | null>(
-    (largest, next) => (largest && largest.examples >= next.examples ? largest : next),
-    null,
-  );
-  if (majority === null || total === 0) return null;
+  const total = sum(classes.map(({ examples }) => examples));
+  if (total === 0) return null;
+  const majority = classes.reduce((largest, next) => (largest.examples >= next.examples ? largest : next));
   const share = majority.examples / total;
   return share < Math.min(1, UNEVEN_RATIO / classes.length) ? null : { name: majority.name, share };
 }

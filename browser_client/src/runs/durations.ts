@@ -1,26 +1,33 @@
 /** Formats durations. With simulated devices, a round can take hours of virtual time. */
 
+/** Units of time, in seconds. */
+export const MINUTE = 60;
+export const HOUR = 60 * MINUTE;
+export const DAY = 24 * HOUR;
+
 /** Format seconds in at most two units: "1 h 5 min". */
 export function duration(seconds: number): string {
   const whole = Math.max(0, Math.round(seconds));
-  if (whole < 60) return `${whole} s`;
-  if (whole < 3_600) return `${Math.floor(whole / 60)} min ${whole % 60} s`;
-  if (whole < 86_400) return `${Math.floor(whole / 3_600)} h ${Math.floor((whole % 3_600) / 60)} min`;
-  return `${Math.floor(whole / 86_400)} d ${Math.floor((whole % 86_400) / 3_600)} h`;
+  if (whole < MINUTE) return `${whole} s`;
+  if (whole < HOUR) return `${Math.floor(whole / MINUTE)} min ${whole % MINUTE} s`;
+  if (whole < DAY) return `${Math.floor(whole / HOUR)} h ${Math.floor((whole % HOUR) / MINUTE)} min`;
+  return `${Math.floor(whole / DAY)} d ${Math.floor((whole % DAY) / HOUR)} h`;
 }
 
 /** Like `duration`, but in seconds up to two minutes, with one decimal below ten seconds: "9.9 s", "2 min 15 s". */
 export function formatSeconds(seconds: number): string {
-  return seconds >= 120 ? duration(seconds) : `${seconds.toFixed(seconds >= 10 ? 0 : 1)} s`;
+  if (seconds >= 2 * MINUTE) return duration(seconds);
+  const decimals = seconds >= 10 ? 0 : 1;
+  return `${seconds.toFixed(decimals)} s`;
 }
 
 /** Format an expected duration, rounded up: "about 40 s", "about 9 min" or "about 1 h 20 min". */
 export function about(seconds: number): string {
-  const tens = Math.max(1, Math.ceil(seconds / 10));
-  if (tens < 9) return `about ${10 * tens} s`;
+  const roundedSeconds = 10 * Math.max(1, Math.ceil(seconds / 10));
+  if (roundedSeconds < 1.5 * MINUTE) return `about ${roundedSeconds} s`;
   const minutes = Math.ceil(seconds / 60);
   if (minutes < 60) return `about ${minutes} min`;
-  const rounded = 10 * Math.ceil(minutes / 10);
-  const rest = rounded % 60;
-  return `about ${Math.floor(rounded / 60)} h${rest === 0 ? '' : ` ${rest} min`}`;
+  const roundedMinutes = 10 * Math.ceil(minutes / 10);
+  const rest = roundedMinutes % 60;
+  return `about ${Math.floor(roundedMinutes / 60)} h${rest === 0 ? '' : ` ${rest} min`}`;
 }

@@ -1,7 +1,4 @@
-/**
- * One event of a run: its original JSON, and the parsed data that the dashboard keeps. Also the filter of the list of
- * events.
- */
+/** Parses one event of a run into an `Entry`, which holds its original JSON and the data that the dashboard needs. */
 import { anything, type Check, type Checked, optional, parseJson, record, text } from '../schemas/checks';
 import {
   EVENTS,
@@ -16,13 +13,15 @@ const { run, round, user } = UpdateSubmitted.shape;
 const { predictions, losses: _, ...otherMetrics } = ReportedMetrics.shape;
 const predictionCount: Check<number> = (value, where) => predictions(value, where).length;
 
-/** Only real users can leave out the loss. Earlier versions wrote null for one that is not finite. */
+/**
+ * Parse an evaluation. Only sites and own code can leave out the loss. In any other evaluation, null is what earlier
+ * versions wrote for a loss that is not finite.
+ */
 const evaluation: Check<ModelEvaluated> = (value, where) => {
   const data = ModelEvaluated(value, where);
+  if (data.users.length > 0 || data.by_code) return data;
   const finite = (score: Score): Score => ({ ...score, loss: score.loss ?? LARGEST_LOSS });
-  return data.users.length > 0 || data.by_code
-    ? data
-    : { ...data, base: finite(data.base), updated: finite(data.updated) };
+  return { ...data, base: finite(data.base), updated: finite(data.updated) };
 };
 
 /**
@@ -95,19 +94,4 @@ export const fullData = <T>({ json, type }: Entry, check: Check<T>): T =>
 /** Return the round and user that the event names. */
 export function idsOf({ event }: Entry): { readonly round?: number; readonly user?: string } {
   return event === null ? {} : (event.data as { round?: number; user?: string });
-}
-
-/** Parse a filter. `round 3` selects that round. Other words must occur in the event's type or values. */
-export function search(text: string): (entry: Entry) => boolean {
-  const rounds: number[] = [];
-  const rest = text.toLowerCase().replace(/\bround (\d+)\b/g, (_, number: string) => {
-    rounds.push(Number(number));
-    return ' ';
-  });
-  // Skip field names, which a colon follows: all events of a type have the same ones.
-  const words = rest.split(/\s+/).filter((word) => word !== '');
-  const values = words.map((word) => new RegExp(`${word.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')}(?!\\w*":)`, 'i'));
-  return (entry) =>
-    rounds.every((round) => idsOf(entry).round === round) &&
-    words.every((word, at) => entry.type.includes(word) || values[at]!.test(entry.json));
 }

@@ -1,4 +1,11 @@
-/** Decides which model of a run its pages get. Mirrors agents/core/rounds/model_choice.py, which explains the rule. */
+/**
+ * Decides which model a run with visitors gives to the web pages that embed it.
+ *
+ * That is the newest model, unless the run has held-out examples. Then a new model is held back until it is evaluated,
+ * and for good if it is clearly worse than the best one that pages have had. Training continues from the newest model,
+ * so that a run can recover. The operator overrules the scores by going back to any model, or by taking the answers of
+ * rounds or visitors out. Mirrors agents/core/rounds/model_choice.py.
+ */
 import type { HeadCounts, Removal } from '../schemas/generated/events';
 import { decidingCriterion, lowestMerit } from './clearly_worse';
 import { merit } from './criterion';
@@ -7,9 +14,13 @@ import type { DataOf, KnownEvent } from './entry';
 interface RoundModel {
   /** The round whose model it continues. */
   readonly parent: number;
+  /**
+   * The numbers of answers in a last layer that is solved from class sums. Null for a model that is trained in steps.
+   */
   readonly head: HeadCounts | null;
 }
 
+/** The models of one run. Each is named by its round, and the base model counts as round 0. */
 export class ModelChoice {
   /** The round whose model pages get. */
   round = 0;
@@ -18,16 +29,25 @@ export class ModelChoice {
   readonly models = new Map<number, RoundModel>();
   /** The rounds whose models pages have had. */
   readonly shared = new Set([0]);
+  /** Why pages have not got a round's model. */
   readonly held_back = new Map<number, 'unevaluated' | 'failed' | 'worse'>();
+  /** For each round that starts from a model of the operator's choice, the round of that model. */
   readonly went_back = new Map<number, number>();
+  /** The rounds that only take answers out, and what each takes out. */
   readonly taken_out = new Map<number, Removal>();
   readonly #waitsForScores: boolean;
+  /** The latest round that has made each model, by its digest. */
   readonly #madeIn = new Map<string, number>();
+  /** The rounds that the operator has requested with a model to start from. */
   readonly #requested = new Set<number>();
+  /** The score of each evaluated model, as a number that is higher for a better one. */
   readonly #merits = new Map<number, number>();
+  /** The latest round with a plan, and the latest one that has ended. */
   #planned = 0;
   #ended = 0;
+  /** A late score of this round or an earlier one no longer changes what pages get. */
   #decided = 0;
+  /** The round with whose model new ones are compared. */
   #best = 0;
 
   constructor({ base_model, config, head }: DataOf<'fedbus.run.started'>) {
@@ -110,7 +130,8 @@ export class ModelChoice {
     const ofBase = merit(base, criterion);
     const ofRound = merit(updated, criterion);
     this.#merits.set(0, ofBase).set(round, ofRound);
-    if (!this.held_back.delete(round)) return;
+    const wasHeldBack = this.held_back.delete(round);
+    if (!wasHeldBack) return;
     const best = this.#merits.get(this.#best) ?? ofBase;
     if (ofRound < lowestMerit(best, criterion, images)) {
       this.held_back.set(round, 'worse');
@@ -121,6 +142,7 @@ export class ModelChoice {
     }
   }
 
+  /** Share the models that differ from the shared one only by what the operator has taken out. */
   #followRemovals(): void {
     for (const round of this.taken_out.keys()) {
       if (this.models.get(round)?.parent === this.round && round > this.#decided) {

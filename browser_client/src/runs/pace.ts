@@ -20,19 +20,22 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   const planned = [...view.rounds.values()].filter(({ planned_at }) => planned_at !== null);
   const rounds = planned.sort((a, b) => b.round - a.round);
   const [newest] = rounds;
-  if (view.finished_at !== null || view.has.visitors || newest === undefined) return { round: null, run: null };
+  if (view.finished_at !== null || !view.has.pace || newest === undefined) return { round: null, run: null };
   const finished = rounds.find((round) => roundSeconds(round) !== null);
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
   const inRound = roundLeft(newest, now, clients);
-  if (finished === undefined || view.has.fit)
+  // Without interim models, the planned rounds are only an upper limit.
+  if (finished === undefined || !view.has.interim_models) {
     return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
-  const begun = (secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0) - newest.paused_s;
-  const usual = Math.min(
-    secondsBetween(finished.started_at, finished.published_at)! - finished.paused_s,
-    begun + (inRound ?? Infinity),
-  );
-  const rest = roundSeconds(newest) !== null ? 0 : (inRound ?? Math.max(0, usual - begun));
-  return { round: inRound, run: rest + usual * (view.rounds_planned - newest.round) };
+  }
+  const elapsed = (secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0) - newest.paused_s;
+  const finishedTook = secondsBetween(finished.started_at, finished.published_at)! - finished.paused_s;
+  const newestTakes = elapsed + (inRound ?? Infinity);
+  const usual = Math.min(finishedTook, newestTakes);
+  const laterRounds = usual * (view.rounds_planned - newest.round);
+  if (roundSeconds(newest) !== null) return { round: inRound, run: laterRounds };
+  const restOfRound = inRound ?? Math.max(0, usual - elapsed);
+  return { round: inRound, run: restOfRound + laterRounds };
 }
 
 /**
@@ -48,7 +51,9 @@ function roundLeft(round: RoundView, now: number, clients: number): number | nul
   const waited = (now - Date.parse(round.counted_at)) / 1_000;
   // The clients work at the same time. When the first of them is done, the others usually are almost done.
   const betweenUpdates = (elapsed - waited) / Math.max(done, clients);
-  if (waited > SHORTEST_PAUSE_S + 2 * betweenUpdates * Math.max(1, clients)) return null;
+  const twoTasks = 2 * betweenUpdates * Math.max(1, clients);
+  const isPaused = waited > SHORTEST_PAUSE_S + twoTasks;
+  if (isPaused) return null;
   const atThisPace = missing * betweenUpdates - waited;
   // If the next update is late, that value falls and this one rises. It assumes that all missing updates come now.
   return Math.max(atThisPace, (missing * elapsed) / (done + missing));

@@ -1,10 +1,16 @@
 /**
- * The events of a run, and the state of the run after any of them. Each event is added once and in order, even if it
- * arrives again after a reconnect. Processing is done in slices to keep the dashboard responsive.
+ * Plays the events of a run, to give its state (a `RunView`) after any of them.
+ *
+ * The gateway's feed or a recording calls `push`. Each event is added once and in order, even if it arrives again after
+ * a reconnect. `work` then parses the events and applies them to the view, in slices that keep the dashboard
+ * responsive.
  */
 import { CheckError } from '../schemas/checks';
 import { type DataOf, type Entry, type EventType, idsOf, readEntry } from './entry';
 import { foldEvent, foldProgress, newRunView, type RunView } from './run_view';
+
+/** Steps between two readings of the clock, which costs more than a small event. */
+const STEPS_PER_CLOCK_READING = 16;
 
 interface PendingEvent {
   readonly json: string;
@@ -17,9 +23,11 @@ export class Playback {
   readonly #byId = new Map<string, Entry>();
   readonly #effects = new Map<string, Entry[]>();
   readonly #byUser = new Map<string, Entry[]>();
+  /** The pushed events. Those from the index `#next` on are not parsed yet. */
   #pending: PendingEvent[] = [];
   #next = 0;
   #lastSequence = 0;
+  /** The number of entries that are applied to the view. */
   #folded = 0;
   /** Number of events to show. Null follows the run live. */
   #until: number | null = null;
@@ -47,7 +55,8 @@ export class Playback {
 
   /** True once the view has included all events that existed when the run was opened. */
   get isRead(): boolean {
-    return (this.#isRead ||= this.#isCaughtUp && this.isUpToDate);
+    this.#isRead ||= this.#isCaughtUp && this.isUpToDate;
+    return this.#isRead;
   }
 
   /** Record that all existing events have been pushed. */
@@ -105,10 +114,13 @@ export class Playback {
     while (!this.isUpToDate) {
       if (this.#next < this.#pending.length) this.#read(this.#pending[this.#next++]!);
       else this.#fold(this.entries[this.#folded++]!);
-      // The clock costs more than a small event.
-      if (++steps % 16 === 0 && now() >= end) break;
+      steps += 1;
+      if (steps % STEPS_PER_CLOCK_READING === 0 && now() >= end) break;
     }
-    if (this.#next === this.#pending.length && this.#next > 0) [this.#pending, this.#next] = [[], 0];
+    if (this.#next === this.#pending.length && this.#next > 0) {
+      this.#pending = [];
+      this.#next = 0;
+    }
     return !this.isUpToDate;
   }
 
@@ -125,8 +137,9 @@ export class Playback {
     return ms > 0 ? Math.max(position, this.position + 1) : Math.min(position, this.position - 1);
   }
 
+  /** Return the event with this sequence in the event stream, or null if it is not one of this run. */
   withSequence(sequence: number): Entry | null {
-    const entry = this.entries[this.#countWhile((each) => each.sequence < sequence)];
+    const entry = this.entries[this.#countWhile((earlier) => earlier.sequence < sequence)];
     return entry?.sequence === sequence ? entry : null;
   }
 
@@ -134,10 +147,11 @@ export class Playback {
   latest(type: string, round: number | null = null, user: string | null = null): Entry | null {
     if (user !== null) {
       const events = this.eventsOf(user).filter((entry) => entry.type === type);
-      return events.filter((entry) => round === null || idsOf(entry).round === round).at(-1) ?? null;
+      const ofRound = events.filter((entry) => round === null || idsOf(entry).round === round);
+      return ofRound.at(-1) ?? null;
     }
-    for (let at = this.#folded - 1; at >= 0; at--) {
-      const entry = this.entries[at]!;
+    for (let index = this.#folded - 1; index >= 0; index--) {
+      const entry = this.entries[index]!;
       if (entry.type !== type) continue;
       if (round === null || idsOf(entry).round === round) return entry;
     }
@@ -167,7 +181,8 @@ export class Playback {
 
   /** Return the number of events for which a condition holds, by binary search. They must be the first ones. */
   #countWhile(holds: (entry: Entry) => boolean): number {
-    let [low, high] = [0, this.entries.length];
+    let low = 0;
+    let high = this.entries.length;
     while (low < high) {
       const middle = (low + high) >> 1;
       if (holds(this.entries[middle]!)) low = middle + 1;

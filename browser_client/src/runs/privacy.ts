@@ -1,6 +1,9 @@
 /**
- * The privacy of a protected run: its figures, and sentences on what they do and do not promise. Mirrors
- * agents/core/views/privacy.py, but takes noise and planned ε from the helpers' statements instead of computing them.
+ * Works out what a protected run does and does not promise.
+ *
+ * In such a run, clients mask their updates, and helpers, which are separate services, unmask only their sum. Each
+ * helper signs a statement of the run's terms, such as its noise and its planned ε of differential privacy. Mirrors
+ * agents/core/views/privacy.py, but takes noise and planned ε from these statements instead of computing them.
  */
 import { epsilonOf } from '../privacy/epsilon';
 import { CheckError, parseJson } from '../schemas/checks';
@@ -42,21 +45,26 @@ export function joinHelper({ protection }: RunView, { helper, signed }: DataOf<'
   }
 }
 
-/** Return the ε of the rounds with a model. It is null in a plain run, without noise, and before a helper has joined. */
+/**
+ * Return the ε of the rounds with a model. It is null in a plain run, without noise, and before a helper has joined.
+ */
 export function epsilonSoFar({ protection, rounds }: RunView): number | null {
   if ((protection?.terms?.epsilon ?? null) === null) return null;
   return [...rounds.values()].reduce((most, { privacy }) => Math.max(most, privacy?.epsilon ?? 0), 0);
 }
 
 /** Return the helpers that have not joined. A protected run plans no round without them. */
-export const absentHelpers = ({ protection }: RunView): readonly string[] =>
-  [...(protection?.helpers ?? [])].flatMap(([name, key]) => (key === null ? [name] : []));
+export function absentHelpers({ protection }: RunView): readonly string[] {
+  if (protection === null) return [];
+  return [...protection.helpers].filter(([, key]) => key === null).map(([name]) => name);
+}
 
 /** Summarise the privacy of any run in a few words, for a comparison. */
 export function privacyText(view: RunView): string {
   if (view.protection === null) return 'not masked';
   const { terms, helpers } = view.protection;
-  const spent = terms === null ? 'masked' : terms.epsilon === null ? 'masked, no noise' : `ε ${epsilonSoFar(view)}`;
+  let spent = 'masked';
+  if (terms !== null) spent = terms.epsilon === null ? 'masked, no noise' : `ε ${epsilonSoFar(view)}`;
   if (view.simulated !== null) return `${spent} (simulated, no protection)`;
   return helpers.size === 1 && helpers.has(OWN_HELPER) ? `${spent} (the operator can unmask)` : spent;
 }
@@ -78,13 +86,21 @@ export function privacyNotes(view: RunView): readonly string[] {
   if (isLive && view.has.labels) notes.push(NOTES.dataset);
   if (terms === null) return notes;
   if (terms.epsilon === null) return [...notes, NOTES.no_noise];
-  if (epsilonOf(terms, view.visitors ? 2 : 1) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
-  else if (isLive)
-    notes.push(outside.length === 0 ? NOTES.own_epsilon : view.visitors ? NOTES.visitor_epsilon : NOTES.epsilon);
+  // With places, ε compares an update with any other one instead of an empty one. Those can be twice as far apart.
+  const sensitivity = view.has.places ? 2 : 1;
+  if (epsilonOf(terms, sensitivity) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
+  else if (isLive && outside.length === 0) notes.push(NOTES.own_epsilon);
+  else if (isLive) notes.push(view.has.places ? NOTES.visitor_epsilon : NOTES.epsilon);
+  for (const round of uncountedRounds(view)) notes.push(NOTES.no_model.replace('{round}', String(round)));
+  if (isFork) notes.push(NOTES.fork);
+  return notes;
+}
+
+/** Return the rounds of an ended run that a helper has summed, but that the ε of no model includes. */
+function uncountedRounds(view: RunView): number[] {
+  if (view.finished_at === null) return [];
   // The ε of a later model includes a dropped round.
-  const last = [...view.cost.rounds.keys()].at(-1) ?? 0;
-  for (const { round, summed_at } of view.finished_at === null ? [] : view.rounds.values()) {
-    if (summed_at.size > 0 && round > last) notes.push(NOTES.no_model.replace('{round}', String(round)));
-  }
-  return isFork ? [...notes, NOTES.fork] : notes;
+  const lastWithModel = [...view.cost.rounds.keys()].at(-1) ?? 0;
+  const summed = [...view.rounds.values()].filter(({ summed_at }) => summed_at.size > 0);
+  return summed.map(({ round }) => round).filter((round) => round > lastWithModel);
 }

@@ -1,4 +1,10 @@
-/** The users who keep their examples, such as sites: what a run awaits from each, and their scores. */
+/**
+ * The state of each site in a run. Events call a site a real user, because it keeps its examples, unlike a simulated
+ * one.
+ *
+ * A site answers the start of a run with `user.joined`. In each round, it sends an update, and then scores the new
+ * model on its held-out examples. It can also score a model that it has trained alone.
+ */
 import { PROBLEMS, type UserEvaluated, type UserJoined } from '../schemas/generated/events';
 import { isMoreBetter, valueIn } from './criterion';
 import { isCounted } from './round_view';
@@ -10,7 +16,9 @@ export interface RealUser {
   joined: UserJoined | null;
   /** The number of training examples in its latest answer without a problem. */
   announced: number | null;
-  /** The doubts of all its answers, because a repair does not change the earlier rounds. */
+  /**
+   * The codes of its warnings about its data, from all its answers, because a repair does not change earlier rounds.
+   */
   readonly doubts: Set<string>;
   withdrawn?: true;
   /** By round. Round 0 is the base model. */
@@ -20,14 +28,18 @@ export interface RealUser {
 const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
 
 /** Return an event's problem in words, or an empty text. A problem of a later version keeps its code. */
-export const problemOf = (data: { problem: string | null; column?: string } | null | undefined): string =>
-  data?.problem ? (problemTexts.get(data.problem) ?? data.problem) + (data.column ? ` (“${data.column}”)` : '') : '';
+export function problemOf(data: { problem: string | null; column?: string } | null | undefined): string {
+  if (!data?.problem) return '';
+  const text = problemTexts.get(data.problem) ?? data.problem;
+  return data.column ? `${text} (“${data.column}”)` : text;
+}
 
 /** Return what the run awaits from a user now. */
 export function owedBy(view: RunView, { user, evaluations }: RealUser): 'update' | 'scores' | null {
   if (view.finished_at !== null) return null;
   const round = currentRound(view);
-  const task = round?.ended_at === null && !round.excluded.has(user) ? round.tasks.get(user) : undefined;
+  const acceptsUpdate = round?.ended_at === null && !round.excluded.has(user);
+  const task = acceptsUpdate ? round.tasks.get(user) : undefined;
   if (task !== undefined && !isCounted(task)) return 'update';
   return evaluations.has(roundsDone(view)) ? null : 'scores';
 }
@@ -48,9 +60,10 @@ export function userCurves({ best_by }: RunView, { evaluations }: RealUser, crit
         return value === null || round > until ? [] : [[round, value] as const];
       })
       .sort(([a], [b]) => a - b);
-  const [together, alone] = [curve('score'), curve('alone')];
+  const together = curve('score');
+  const alone = curve('alone');
+  if (isMoreBetter(criterion) === null) return { together, alone, bestAlone: alone.at(-1) };
   const sign = isMoreBetter(criterion) ? 1 : -1;
-  const bestAlone =
-    isMoreBetter(criterion) === null ? alone.at(-1) : [...alone].sort(([, a], [, b]) => sign * (b - a))[0];
+  const [bestAlone] = [...alone].sort(([, a], [, b]) => sign * (b - a));
   return { together, alone, bestAlone };
 }

@@ -18,10 +18,11 @@ const header = record({ 'fedbus-recording': integer(1), run: text(NAME), events:
 const position = record({ sequence: integer(1), time: text() });
 const objectLine = record({ ref: record({ sha256: Ref.shape.sha256 }), base64: text(null, 2 ** 30) });
 type RecordedEvent = Checked<typeof position> & { readonly json: string };
-const eventOrObject: Check<RecordedEvent | Checked<typeof objectLine>> = (value, where) =>
-  typeof value === 'object' && value !== null && 'event' in value
-    ? { ...position(value, where), json: JSON.stringify(value.event) }
-    : objectLine(value, where);
+const eventOrObject: Check<RecordedEvent | Checked<typeof objectLine>> = (value, where) => {
+  const isEvent = typeof value === 'object' && value !== null && 'event' in value;
+  if (!isEvent) return objectLine(value, where);
+  return { ...position(value, where), json: JSON.stringify(value.event) };
+};
 /** An event line as fedbus writes it. A line with other fields, or in another order, is parsed as a whole. */
 const EVENT_LINE = /^(\{"sequence":\d+,"time":"[^"]*"),(?:"subject":"[^"]*",)?"event":(.*)\}\s*$/;
 
@@ -58,11 +59,13 @@ function rejectUnreadable(): never {
 
 /** Split a file into chunks. Decompressing it as a whole would block the tab. */
 function inChunks(bytes: Blob): ReadableStream<Uint8Array<ArrayBuffer>> {
-  let at = 0;
+  let offset = 0;
   return new ReadableStream({
     async pull(controller) {
-      controller.enqueue(new Uint8Array(await bytes.slice(at, (at += CHUNK_BYTES)).arrayBuffer()));
-      if (at >= bytes.size) controller.close();
+      const chunk = bytes.slice(offset, offset + CHUNK_BYTES);
+      offset += CHUNK_BYTES;
+      controller.enqueue(new Uint8Array(await chunk.arrayBuffer()));
+      if (offset >= bytes.size) controller.close();
     },
   });
 }
@@ -78,11 +81,13 @@ async function* chunksOf(stream: ReadableStream<Uint8Array<ArrayBuffer>>): Async
 
 const NOT_A_RECORDING = 'this file is not a recording of a run. Create one with: fedbus record RUN -o FILE.jsonl.gz';
 
+/** Builds a run from chunks of text. The first line is the header, and each further one is an event or an object. */
 class LineReader {
   #playback: Playback | null = null;
   /** Events that the header announces and that have not been read yet. */
   #remaining = 0;
   #lines = 0;
+  /** The pieces of the line whose end has not arrived yet. */
   #parts: string[] = [];
   readonly #objects = new Map<string, Uint8Array<ArrayBuffer>>();
 

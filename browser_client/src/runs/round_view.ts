@@ -1,6 +1,11 @@
 /**
- * The state of one round, derived from events: its times, its users' tasks and its model. Mirrors
- * agents/core/views/round.py, and agents/core/rounds/state.py for the rules on which updates count.
+ * Derives the state of one round from its events.
+ *
+ * A round assigns a task to each selected user, collects their updates until it closes, and then gets a model and a
+ * score. In a protected run, updates are masked. Each helper then checks the seals, which contain the encrypted seeds
+ * of the masks, and sends the sum of its masks. `foldEvent` in run_view.ts passes each event to `foldRound`.
+ *
+ * Mirrors agents/core/views/round.py, and agents/core/rounds/state.py for the rules on which updates count.
  */
 import { NO_FAULT } from '../schemas/generated/constants';
 import {
@@ -49,7 +54,10 @@ export interface TaskView {
   staleness: number;
 }
 
-/** One round. The fields with `images` count examples of any type, and are sums over the updates that count for its model. */
+/**
+ * One round. The fields with `images` count examples of any type, and are sums over the updates that count for its
+ * model.
+ */
 export interface RoundView {
   readonly round: number;
   started_at: string | null;
@@ -180,16 +188,16 @@ export function awaitedHelpers(view: RoundView): readonly string[] {
   return phaseOf(view) === 'closed' ? view.has.helpers.filter((name) => !answered.has(name)) : [];
 }
 
-/** Return the number of updates that count so far. Those of one visitor count as one. */
+/** Return the number of updates that count so far. A client that has filled several places counts once. */
 export function countedUpdates({ counts, has, tasks }: RoundView): number {
-  if (!has.visitors) return counts.submitted + counts.accepted;
-  const visitors = [...tasks.values()].filter(isCounted).map(({ client }) => client);
-  return new Set(visitors).size;
+  if (!has.places) return counts.submitted + counts.accepted;
+  const clients = [...tasks.values()].filter(isCounted).map(({ client }) => client);
+  return new Set(clients).size;
 }
 
-/** Return true if the visitor has sent a later update in this round, as visitors with class sums do. */
+/** Return true if the task's client has filled a later place of this round, whose update then replaces this one. */
 export function isReplaced({ has, tasks, sequences }: RoundView, task: TaskView): boolean {
-  if (!has.visitors || !isCounted(task)) return false;
+  if (!has.places || !isCounted(task)) return false;
   const isLater = (other: TaskView): boolean => sequences.get(other.user)! > sequences.get(task.user)!;
   return [...tasks.values()].some((other) => other.client === task.client && isCounted(other) && isLater(other));
 }
@@ -252,10 +260,11 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       }
       break;
     case 'fedbus.round.failed':
+      if (view.failed || view.model !== null) break;
       // After a round has closed, it fails only with a code: its strategy or a helper failed, or an object was lost.
-      if (view.failed || view.model !== null || (view.ended_at !== null && !event.data.code)) break;
+      if (view.ended_at !== null && !event.data.code) break;
       Object.assign(view, { failed: true, ended: event.data.reason, ended_at: time });
-      view.isDropped = view.has.visitors && SURVIVED_FAILURES.some((code) => code === event.data.code);
+      view.isDropped = view.has.places && SURVIVED_FAILURES.some((code) => code === event.data.code);
       break;
     case 'fedbus.model.published':
       if (view.failed || view.model !== null) break;
@@ -321,13 +330,15 @@ function applySubmitted(
 ): void {
   const { user, client, metrics, norm } = data;
   const staleness = view.round - data.round;
-  const [code, reason] = staleness > 0 ? lateRejectionOf(view, user) : rejectionOf(view, user, data.base_model);
-  // The user can have a newer task in this round.
-  if (code !== null && staleness > 0) return;
+  // Do not record a late update that does not count, because the user can have a newer task in this round.
+  if (staleness > 0 && !acceptsLateUpdate(view, user)) return;
+  const rejection = staleness > 0 ? null : rejectionOf(view, user, data.base_model);
   const task = taskOf(view, user);
-  if (code !== null) view.refused += 1;
-  // Keep the data of the user's earlier update: this one does not replace it.
-  if (code !== null && task.submitted_at !== null) return;
+  if (rejection !== null) {
+    view.refused += 1;
+    // Keep the data of the user's earlier update: this one does not replace it.
+    if (task.submitted_at !== null) return;
+  }
   const { mismatched_images, trained_images, predict_s, train_s } = metrics;
   const results = { images: metrics.predictions, mismatched_images, trained_images, predict_s, train_s, norm };
   Object.assign(task, { client, submitted_at: time, staleness, ...results });
@@ -335,35 +346,39 @@ function applySubmitted(
   const isComparable =
     hasUserPredictions(view.has) && !metrics.own_examples && staleness === 0 && !view.hostile.has(user);
   view.compared.set(user, isComparable ? metrics.examples : 0);
-  if (code === null) {
-    const idle = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000 - predict_s - train_s;
-    // Without the client's times, a long task cannot be told from a pause.
-    if (view.has.user_figures && idle >= SHORTEST_PAUSE_S) view.paused_s += idle;
-    view.counted_at = time;
-    move(view, task, 'submitted');
-  } else reject(view, task, code, reason, time);
+  if (rejection !== null) return reject(view, task, rejection.code, rejection.reason, time);
+
+  const sinceLastUpdate = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000;
+  const idle = sinceLastUpdate - predict_s - train_s;
+  // Without the client's times, a long task cannot be told from a pause.
+  if (view.has.user_figures && idle >= SHORTEST_PAUSE_S) view.paused_s += idle;
+  view.counted_at = time;
+  move(view, task, 'submitted');
 }
 
-/** Return the code and reason for which a new update does not count, or a null code if it does. */
-function rejectionOf(view: RoundView, user: string, base: string): readonly [string | null, string] {
+/** Return why a new update does not count, or null if it does. `base` is the model that it was trained from. */
+function rejectionOf(view: RoundView, user: string, base: string): { code: string; reason: string } | null {
   const task = view.tasks.get(user);
   if (view.planned_at === null || task === undefined || task.assigned_at === null) {
-    return ['unknown_task', 'no such task was assigned in this round'];
+    return { code: 'unknown_task', reason: 'no such task was assigned in this round' };
   }
-  if (isCounted(task) || view.excluded.has(user)) return ['duplicate', "this user's update was submitted before"];
-  if (!isOpen(view)) return ['stale', 'the round had ended'];
-  if (base !== view.base_model) return ['stale', 'the update was trained from another model'];
-  return [null, ''];
+  if (isCounted(task) || view.excluded.has(user)) {
+    return { code: 'duplicate', reason: "this user's update was submitted before" };
+  }
+  if (!isOpen(view)) return { code: 'stale', reason: 'the round had ended' };
+  if (base !== view.base_model) return { code: 'stale', reason: 'the update was trained from another model' };
+  return null;
 }
 
-/** The same for an update of an earlier round. `RoundRouter` has checked its task. */
-function lateRejectionOf(view: RoundView, user: string): readonly [string | null, string] {
+/** Return whether a user's update of an earlier round counts in this one. `RoundRouter` has checked its task. */
+function acceptsLateUpdate(view: RoundView, user: string): boolean {
   const task = view.tasks.get(user);
-  if ((task !== undefined && isCounted(task)) || view.excluded.has(user)) return ['duplicate', ''];
-  return [isOpen(view) ? null : 'stale', ''];
+  const hasUpdate = task !== undefined && isCounted(task);
+  return !hasUpdate && !view.excluded.has(user) && isOpen(view);
 }
 
 function applyRejected(view: RoundView, data: DataOf<'fedbus.update.rejected'>, time: string): void {
+  // An excuse is no fault. It says that the round goes on without a site.
   const isExcuse = data.attempt === EXCUSED;
   if (!NO_FAULT.includes(data.code) && !isExcuse) view.rejections += 1;
   const isLate = data.round !== view.round;
@@ -446,7 +461,8 @@ function move(view: RoundView, task: TaskView, state: TaskState): void {
   view.counts[task.state] -= 1;
   view.counts[state] += 1;
   task.state = state;
-  const change = Number(isCounted(task)) - Number(wasCounted);
+  if (isCounted(task) === wasCounted) return;
+  const change = wasCounted ? -1 : 1;
   view.mismatched_images += change * task.mismatched_images;
   view.trained_images += change * task.trained_images;
   const compared = view.compared.get(task.user) ?? 0;

@@ -1,18 +1,21 @@
 /**
- * The state of a run, derived from its events and live progress. Mirrors agents/core/views/run.py. Both must produce
- * the views in tests/vectors/run_views.json.
+ * Derives the state of a run from its events and from the live progress of its clients.
+ *
+ * `Playback` applies each event with `foldEvent`, and pages read the resulting `RunView`. A user owns a part of the
+ * data, and a client is the tab or process that trains for it. Mirrors agents/core/views/run.py, whose field names it
+ * keeps. Both must produce the views in tests/vectors/run_views.json.
  */
 import { DEFAULT_KIND } from '../schemas/generated/constants';
 import { type Halves, Progress, RUN_STATUSES, type Score, type Simulated } from '../schemas/generated/events';
 import { DEFAULT_CRITERION } from '../schemas/generated/results';
 import { BEFORE_START, contentsOf, hasUserPredictions, type RunContents } from './contents';
 import { RunCost } from './cost';
-import type { KnownEvent, RoundEvent } from './entry';
+import type { DataOf, KnownEvent, RoundEvent } from './entry';
 import { beginPrivacy, joinHelper, type Protection } from './privacy';
 import type { RealUser } from './real_users';
-import { joinUser, newRealUser } from './site_answers';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
-import { RoundRouter } from './router';
+import { type Delivery, RoundRouter } from './router';
+import { joinUser, newRealUser } from './site_answers';
 import { VisitorsView } from './visitors';
 
 export interface RunClient {
@@ -51,12 +54,13 @@ export interface RunView {
   started_at: string | null;
   last_at: string | null;
   finished_at: string | null;
+  /** The score of the base model, from which round 1 starts. */
   base: Score | null;
   /** The scores of the base model on each half of the held-out examples, if they are known. */
   base_halves: Halves | null;
   /** The users whose examples are labelled. */
   readonly labelled: Set<string>;
-  /** The users who keep their examples, by name. */
+  /** The sites, by name. Unlike simulated users, they keep their examples. */
   readonly real_users: Map<string, RealUser>;
   /** The real users whose scores are pooled in the evaluation of each round. */
   readonly pooled: Map<number, readonly string[]>;
@@ -65,8 +69,9 @@ export interface RunView {
   readonly cost: RunCost;
   /** Only in asynchronous runs: assigns updates to rounds. */
   router: RoundRouter | null;
-  /** Null in a plain run. */
+  /** The helpers and terms of a run with masked updates. Null in any other run. */
   protection: Protection | null;
+  /** What the visitors of a website have reported, and which model they get. Null in a run without places. */
   visitors: VisitorsView | null;
 }
 
@@ -131,12 +136,13 @@ export const roundsDone = ({ rounds }: RunView): number =>
   [...rounds.values()].filter(({ model }) => model !== null).length;
 
 /** Return the number of rounds that the run needs. A stop rule, a spent budget or convergence completes it early. */
-export const roundsNeeded = (view: RunView): number =>
-  (view.has_stop_rule || view.has.budget || view.has.fit) && view.status === 'completed'
-    ? view.visitors
-      ? (currentRound(view)?.round ?? 0)
-      : roundsDone(view)
-    : view.rounds_planned;
+export function roundsNeeded(view: RunView): number {
+  const mayEndEarly = view.has_stop_rule || view.has.budget || !view.has.interim_models;
+  if (!mayEndEarly || view.status !== 'completed') return view.rounds_planned;
+  // A round with places can be dropped, so there can be more rounds than models.
+  if (view.has.places) return currentRound(view)?.round ?? 0;
+  return roundsDone(view);
+}
 
 /**
  * Apply one event and return true if it changed the view. These events are ignored: any before `run.started`, events of
@@ -164,20 +170,9 @@ function openStatus({ status, has, labelled, users, rounds }: RunView): RunView[
 
 function apply(view: RunView, event: KnownEvent, sequence: number, time: string): void {
   switch (event.type) {
-    case 'fedbus.run.started': {
-      const { users, config, simulated, attackers } = event.data;
-      Object.assign(view, { users, simulated, rounds_planned: config.rounds, kind: config.kind, started_at: time });
-      view.best_by = config.best_by;
-      view.has_stop_rule = config.stop_after !== null || config.stop_at !== null;
-      view.attack = config.attack?.kind ?? null;
-      view.attackers = new Set(attackers);
-      if (config.asynchronous) view.router = new RoundRouter(config.rounds, config.asynchronous.max_staleness);
-      view.has = contentsOf(event.data);
-      if (view.has.visitors) view.visitors = new VisitorsView(event.data, view.has);
-      for (const user of config.sites) view.real_users.set(user, newRealUser(user));
-      beginPrivacy(view, event.data);
+    case 'fedbus.run.started':
+      applyStart(view, event.data, time);
       break;
-    }
     case 'fedbus.helper.joined':
       joinHelper(view, event.data);
       break;
@@ -218,6 +213,20 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
   }
 }
 
+function applyStart(view: RunView, started: DataOf<'fedbus.run.started'>, time: string): void {
+  const { users, config, simulated, attackers } = started;
+  Object.assign(view, { users, simulated, rounds_planned: config.rounds, kind: config.kind, started_at: time });
+  view.best_by = config.best_by;
+  view.has_stop_rule = config.stop_after !== null || config.stop_at !== null;
+  view.attack = config.attack?.kind ?? null;
+  view.attackers = new Set(attackers);
+  if (config.asynchronous) view.router = new RoundRouter(config.rounds, config.asynchronous.max_staleness);
+  view.has = contentsOf(started);
+  if (view.has.places) view.visitors = new VisitorsView(started, view.has);
+  for (const user of config.sites) view.real_users.set(user, newRealUser(user));
+  beginPrivacy(view, started);
+}
+
 /** Apply live progress, unless its task is already done. Throws CheckError if it is malformed. */
 export function foldProgress(view: RunView, body: unknown): void {
   const progress = Progress(body, 'progress');
@@ -234,11 +243,12 @@ function isExpected(view: RunView, { type, data }: KnownEvent): boolean {
     if (!isEvaluation) return false;
     return data.round === 0 || (view.rounds.get(data.round)?.model ?? null) !== null;
   }
-  if (view.started_at === null || type === 'fedbus.run.started') {
-    return view.started_at === null && type === 'fedbus.run.started';
-  }
+  if (type === 'fedbus.run.started') return view.started_at === null;
+  if (view.started_at === null) return false;
   if (!('round' in data)) return true;
-  return data.round >= (isEvaluation ? 0 : 1) && data.round <= view.rounds_planned;
+  // Round 0 stands for the base model, which is only evaluated.
+  const firstRound = isEvaluation ? 0 : 1;
+  return data.round >= firstRound && data.round <= view.rounds_planned;
 }
 
 function roundOf(view: RunView, number: number): RoundView {
@@ -261,17 +271,21 @@ function clientOf(view: RunView, name: string): RunClient {
   return client;
 }
 
+/** Apply an event to the round that receives it. A late update keeps the time at which its task was assigned. */
+function deliver(view: RunView, { round: number, event, sequence, time }: Delivery): void {
+  const round = roundOf(view, number);
+  foldRound(round, event, sequence, time);
+  if (event.type !== 'fedbus.update.submitted') return;
+  const { user, round: assignedIn } = event.data;
+  if (round.sequences.get(user) !== sequence) return;
+  const task = round.tasks.get(user)!;
+  if (task.staleness > 0) task.assigned_at = view.rounds.get(assignedIn)?.tasks.get(user)?.assigned_at ?? null;
+}
+
 function applyToRound(view: RunView, event: RoundEvent, sequence: number, time: string): void {
-  const own = { round: event.data.round, event, sequence, time };
-  for (const delivery of view.router?.deliveries(event, sequence, time) ?? [own]) {
-    const round = roundOf(view, delivery.round);
-    foldRound(round, delivery.event, delivery.sequence, delivery.time);
-    if (delivery.event.type !== 'fedbus.update.submitted') continue;
-    const { user, round: assignedIn } = delivery.event.data;
-    if (round.sequences.get(user) !== delivery.sequence) continue;
-    const task = round.tasks.get(user)!;
-    if (task.staleness > 0) task.assigned_at = view.rounds.get(assignedIn)?.tasks.get(user)?.assigned_at ?? null;
-  }
+  const toOwnRound = { round: event.data.round, event, sequence, time };
+  const deliveries = view.router?.deliveries(event, sequence, time) ?? [toOwnRound];
+  for (const delivery of deliveries) deliver(view, delivery);
   switch (event.type) {
     case 'fedbus.update.submitted': {
       const { client: name, engine, metrics } = event.data;

@@ -1,11 +1,14 @@
-/** Flatten a run's settings into a table, and compare the settings of several runs. */
-import { DEFAULT_CLIP_NORM, LABELLERS_OF, SETTING_HELP, SETTING_KEYS } from '../schemas/generated/settings';
-import { NO_LAST_ROUND, type Progress, type Simulated } from '../schemas/generated/events';
+/** Flattens a run's settings into the rows of a table, for the page of its settings and for comparisons of runs. */
+import { NO_LAST_ROUND, type Simulated } from '../schemas/generated/events';
 import type { Ref } from '../schemas/generated/protocol';
 import { OF_AVERAGING } from '../schemas/generated/results';
+import { DEFAULT_CLIP_NORM, LABELLERS_OF, SETTING_HELP, SETTING_KEYS } from '../schemas/generated/settings';
 
 /** Settings as text, by dotted name. */
 export type Flat = ReadonlyMap<string, string>;
+
+/** The longest list that is written out. A longer one, such as a table of cosines, would fill the page. */
+const MOST_LISTED_VALUES = 8;
 
 /** Return every setting by its dotted name, in the order of the config. Of a long list, only the length is shown. */
 export function flatten(config: unknown, prefix = ''): Map<string, string> {
@@ -13,10 +16,13 @@ export function flatten(config: unknown, prefix = ''): Map<string, string> {
   if (typeof config !== 'object' || config === null) return settings;
   for (const [name, value] of Object.entries(config)) {
     const path = prefix + name;
-    if (Array.isArray(value)) settings.set(path, value.length > 8 ? `${value.length} values` : value.join(', '));
-    else if (typeof value === 'object' && value !== null) {
+    if (Array.isArray(value)) {
+      settings.set(path, value.length > MOST_LISTED_VALUES ? `${value.length} values` : value.join(', '));
+    } else if (typeof value === 'object' && value !== null) {
       for (const [inner, text] of flatten(value, `${path}.`)) settings.set(inner, text);
-    } else settings.set(path, value === null ? 'none' : String(value));
+    } else {
+      settings.set(path, value === null ? 'none' : String(value));
+    }
   }
   return settings;
 }
@@ -40,7 +46,8 @@ export function meaningOf(name: string, value: string, settings: Flat = new Map(
   if (name === 'strategy' && value === 'scaffold') {
     return 'SCAFFOLD: clients correct their steps by how far they drift apart.';
   }
-  return (settings.has('visitors.places') && FOR_VISITORS.get(name)) || (helpTexts.get(name) ?? '');
+  if (settings.has('visitors.places') && FOR_VISITORS.has(name)) return FOR_VISITORS.get(name)!;
+  return helpTexts.get(name) ?? '';
 }
 
 /** The parts of a `run.started` event that determine how the run proceeds. */
@@ -54,7 +61,7 @@ export interface RunStart {
   readonly simulated?: Partial<Simulated> | null;
 }
 
-/** The settings without an effect in a run at sites, and those that their own code ignores. */
+/** The settings that have no effect at sites, in the users' own code, with visitors, and in fits. */
 const NOT_AT_SITES = /^(images_per_user|partition|labelling\..*|quorum\.(grace_s|extensions))$/;
 const NOT_IN_CODE = /^training\.(epochs|select|batch_size|augmentation.*)$/;
 const NOT_WITH_VISITORS = /^(users|fraction|data|partition|labelling\..*|quorum\.(deadline_s|extensions))$/;
@@ -88,55 +95,26 @@ export function settingsOf(start: RunStart | null): Flat {
     if (all.get('max_update_norm') === 'none') all.set('max_update_norm', String(DEFAULT_CLIP_NORM));
   }
   if (all.get('rounds') === String(NO_LAST_ROUND)) all.set('rounds', 'no last round');
-  const labeller = all.get('labelling.provider');
-  const isUsed = (name: string): boolean =>
-    !(all.has('sites') && NOT_AT_SITES.test(name)) &&
-    !(all.has('visitors.places') && NOT_WITH_VISITORS.test(name)) &&
-    !(all.has('fit') && NOT_IN_FITS.has(name.split('.')[0]!)) &&
-    !(all.get('strategy') === 'class-sums' && name.startsWith('training.')) &&
-    !(all.has('code_digest') && NOT_IN_CODE.test(name)) &&
-    (labeller === undefined || (labellersOf.get(name)?.includes(labeller) ?? true));
-  // A config without a task type is for images, the only examples that are augmented.
-  const isAugmented = !all.has('kind');
-  return new Map(
-    [...all].filter(([name]) => isUsed(name) && (isAugmented || !name.startsWith('training.augmentation'))),
-  );
+  return new Map([...all].filter(([name]) => hasEffect(name, all)));
+}
+
+/** Return whether a setting makes a difference in a run with these settings. */
+function hasEffect(name: string, settings: Flat): boolean {
+  if (settings.has('sites') && NOT_AT_SITES.test(name)) return false;
+  if (settings.has('visitors.places') && NOT_WITH_VISITORS.test(name)) return false;
+  if (settings.has('fit') && NOT_IN_FITS.has(name.split('.')[0]!)) return false;
+  if (settings.get('strategy') === 'class-sums' && name.startsWith('training.')) return false;
+  if (settings.has('code_digest') && NOT_IN_CODE.test(name)) return false;
+  if (!isForImages(settings) && name.startsWith('training.augmentation')) return false;
+  const labeller = settings.get('labelling.provider');
+  const usedBy = labellersOf.get(name);
+  return labeller === undefined || usedBy === undefined || usedBy.includes(labeller);
 }
 
 /**
- * Return whether clients train on all labelled examples, or only on the misclassified ones. Mirrors RunConfig.steps in
- * agents/core/schemas/run_config.py.
+ * Return whether the run trains on images, the only examples that are augmented. Its config then names no task type.
  */
-export function trainsOnAll(start: RunStart | null): boolean {
-  const settings = flatten(start?.config);
-  return (settings.get('training.select') ?? (settings.has('kind') ? 'all' : 'mismatched')) === 'all';
-}
-
-/** Return the label for the number of processed training examples, which includes each epoch and augmented copy. */
-export function processedLabel(start: RunStart | null): string {
-  const settings = flatten(start?.config);
-  if (settings.has('fit')) return 'rows';
-  if (settings.has('sites')) return 'training examples';
-  const epochs = settings.get('training.epochs') ?? '1';
-  // Only misclassified images are augmented.
-  const hasCopies = !settings.has('kind') && !trainsOnAll(start) && settings.get('training.augmentations') !== '0';
-  const passes = epochs === '1' ? '' : ` in ${epochs} epochs`;
-  return `training examples processed${passes}${hasCopies ? ', incl. augmented copies' : ''}`;
-}
-
-/**
- * Return a function that estimates from the progress of a task how many examples its whole training processes. Each
- * epoch and augmented copy counts.
- */
-export function expectedExamples(
-  start: RunStart | null,
-): (progress: Pick<Progress, 'images_seen' | 'mismatched_images'>) => number {
-  const settings = flatten(start?.config);
-  const epochs = Number(settings.get('training.epochs') ?? 1);
-  if (trainsOnAll(start)) return ({ images_seen }) => epochs * images_seen;
-  const copies = settings.has('kind') ? 0 : Number(settings.get('training.augmentations') ?? 0);
-  return ({ mismatched_images }) => epochs * (1 + copies) * mismatched_images;
-}
+export const isForImages = (settings: Flat): boolean => !settings.has('kind');
 
 export interface Difference {
   readonly name: string;

@@ -1,4 +1,7 @@
-/** Follow the answers with which sites join a run, and the doubts that these name. */
+/**
+ * Collects the doubts about each site's data. A doubt is a warning, such as "few rows", that a site sends in its answer
+ * to a run (`user.joined`). Pages show the doubts above a run's figures. Events call a site a user.
+ */
 import { DOUBTS, type UserJoined } from '../schemas/generated/events';
 import type { RealUser } from './real_users';
 

@@ -1,7 +1,11 @@
 /**
- * The accuracy for each user with the base model and with the newest model, and its summary. Mirrors
- * agents/core/views/user_results.py, which describes how it is measured. Both must produce the results in
- * tests/vectors/user_results.json.
+ * Computes each user's accuracy with the base model and with the newest model, from the events of a run.
+ *
+ * If the run has held back some of each user's examples from training, the clients' predictions for these count
+ * (`held-back`). Otherwise the accuracies of the classes on the server's held-out examples are weighted by the user's
+ * labels (`classes`).
+ *
+ * Mirrors agents/core/views/user_results.py. Both must produce the results in tests/vectors/user_results.json.
  */
 import type { Check } from '../schemas/checks';
 import { UpdateSubmitted } from '../schemas/generated/events';
@@ -16,6 +20,7 @@ import {
 import { contentsOf, traitsOf } from './contents';
 import type { ClassResults } from './details';
 import { type DataOf, type Entry, type EventType, fullData } from './entry';
+import { sum } from './statistics';
 
 /** Number of large events that are parsed between two pauses. */
 const PARSED_AT_ONCE = 200;
@@ -34,15 +39,32 @@ interface Labelled {
 }
 
 /** A user with the number of examples that were measured, and the sum of their results with both models. */
-type Sums = readonly [user: string, measured: number, before: number, after: number];
+interface Sums {
+  readonly user: string;
+  readonly measured: number;
+  readonly before: number;
+  readonly after: number;
+}
+
+/** An update with predictions. `model` is the digest of the model that made them. */
+interface Predicted {
+  readonly user: string;
+  readonly model: string;
+  readonly entry: Entry;
+}
+
+/** Parses all data of an event, and lets the browser draw now and then. */
+type Parse = <T>(entry: Entry, check: Check<T>) => Promise<T>;
 
 /** Return whether each user has a personal model whose accuracy the events of the run do not have. */
 export function needsMeasurement(entries: readonly Entry[]): boolean {
   const start = entries.find(({ type }) => type === 'run.started')?.event;
   if (start?.type !== 'fedbus.run.started') return false;
   const { kind, training, held_back } = start.data.config;
+  if (!traitsOf(kind).classes) return false;
   // With Ditto, clients predict with the shared model.
-  return traitsOf(kind).classes && (training.ditto > 0 || (training.personal.length > 0 && held_back === 0));
+  if (training.ditto > 0) return true;
+  return training.personal.length > 0 && held_back === 0;
 }
 
 /**
@@ -56,12 +78,9 @@ export async function userResults(
 ): Promise<UserResults | null> {
   const [data] = dataOf(entries, 'fedbus.run.started');
   if (data === undefined || !contentsOf(data).classes || !contentsOf(data).labels) return null;
-  const all = new Map<string, Labels>();
-  for (const { user, labels } of dataOf(entries, 'fedbus.images.labelled')) if (!all.has(user)) all.set(user, labels);
-  const attackers = new Set(data.attackers);
-  const honest = [...all.keys()].filter((user) => !attackers.has(user)).sort();
-  const labelled = { labels: new Map(honest.map((user) => [user, all.get(user)!])), hostile: all.size - honest.length };
-  const [personal, ditto] = [data.config.training.personal.length > 0, data.config.training.ditto > 0];
+  const labelled = honestLabels(entries, new Set(data.attackers));
+  const personal = data.config.training.personal.length > 0;
+  const ditto = data.config.training.ditto > 0;
   // With Ditto, clients predict with the shared model.
   if (data.config.held_back && !ditto) {
     const { provider, error_rate } = data.config.labelling;
@@ -74,6 +93,16 @@ export async function userResults(
   return details === null || round === 0 ? null : byClass(labelled, details, round);
 }
 
+function honestLabels(entries: readonly Entry[], attackers: ReadonlySet<string>): Labelled {
+  const all = new Map<string, Labels>();
+  for (const { user, labels } of dataOf(entries, 'fedbus.images.labelled')) {
+    if (!all.has(user)) all.set(user, labels);
+  }
+  const honest = [...all.keys()].filter((user) => !attackers.has(user)).sort();
+  const labels = new Map(honest.map((user) => [user, all.get(user)!]));
+  return { labels, hostile: all.size - honest.length };
+}
+
 function dataOf<T extends EventType>(entries: readonly Entry[], type: T): DataOf<T>[] {
   return entries.flatMap(({ event }) => (event?.type === type ? [event.data as DataOf<T>] : []));
 }
@@ -81,16 +110,19 @@ function dataOf<T extends EventType>(entries: readonly Entry[], type: T): DataOf
 /** Weight the accuracies on the held-out examples by the classes of each user's labels. */
 function byClass(labelled: Labelled, { base, updated }: ClassResults, round: number): UserResults | null {
   const sums = [...labelled.labels].map(([user, labels]): Sums => {
-    let [measured, before, after] = [0, 0, 0];
+    let measured = 0;
+    let before = 0;
+    let after = 0;
     for (const label of labels) {
-      const first = label === null ? null : base.per_class[label];
-      const last = label === null ? null : updated.per_class[label];
-      if (first === null || first === undefined || last === null || last === undefined) continue;
+      if (label === null) continue;
+      const first = base.per_class[label] ?? null;
+      const last = updated.per_class[label] ?? null;
+      if (first === null || last === null) continue;
       measured += 1;
       before += first;
       after += last;
     }
-    return [user, measured, before, after];
+    return { user, measured, before, after };
   });
   return resultsOf('classes', round, labelled, sums);
 }
@@ -107,13 +139,52 @@ async function onHeldBack(
 ): Promise<UserResults | null> {
   const { labels } = labelled;
   let parsed = 0;
-  const parse = async <T>(entry: Entry, check: Check<T>): Promise<T> => {
-    if (++parsed % PARSED_AT_ONCE === 0) await pause();
+  const parse: Parse = async (entry, check) => {
+    parsed += 1;
+    if (parsed % PARSED_AT_ONCE === 0) await pause();
     return fullData(entry, check);
   };
+  const { rounds, heldBack, updates } = await collectPredictions(entries, base, labels, parse);
+  const first = lastByUser(updates.filter(({ user, model }) => model === base && heldBack.get(user)?.length));
+
+  // Find the newest model that at least half of the users have measured, too.
+  const counts = new Map<string, number>();
+  for (const { user, model } of updates) {
+    if (model !== base && first.has(user)) counts.set(model, (counts.get(model) ?? 0) + 1);
+  }
+  const often = [...counts].filter(([, count]) => 2 * count >= labels.size);
+  const round = Math.max(0, ...often.map(([model]) => rounds.get(model) ?? 0));
+  if (round === 0) return null;
+  const last = lastByUser(updates.filter(({ model }) => rounds.get(model) === round));
+
+  const correct = async ({ user, entry }: Predicted): Promise<number> => {
+    const { predictions } = (await parse(entry, UpdateSubmitted)).metrics;
+    return heldBack.get(user)!.filter((index) => predictions[index] === labels.get(user)![index]).length;
+  };
+  const sums: Sums[] = [];
+  for (const user of labels.keys()) {
+    if (first.has(user) && last.has(user)) {
+      const before = await correct(first.get(user)!);
+      const after = await correct(last.get(user)!);
+      sums.push({ user, measured: heldBack.get(user)!.length, before, after });
+    } else {
+      sums.push({ user, measured: 0, before: 0, after: 0 });
+    }
+  }
+  return resultsOf('held-back', round, labelled, sums);
+}
+
+const lastByUser = (updates: readonly Predicted[]): Map<string, Predicted> =>
+  new Map(updates.map((update) => [update.user, update]));
+
+/**
+ * Return the round of each model by its digest, the indices of each user's held-back examples, and the updates with
+ * predictions.
+ */
+async function collectPredictions(entries: readonly Entry[], base: string, labels: Labelled['labels'], parse: Parse) {
   const rounds = new Map([[base, 0]]);
   const heldBack = new Map<string, readonly number[]>();
-  const updates: { readonly user: string; readonly model: string; readonly entry: Entry }[] = [];
+  const updates: Predicted[] = [];
   for (const entry of entries) {
     const { event } = entry;
     if (event?.type === 'fedbus.model.published') {
@@ -122,51 +193,16 @@ async function onHeldBack(
       const { user } = event.data;
       const all = labels.get(user);
       if (all === undefined || heldBack.has(user)) continue;
-      const data = await parse(entry, Task);
-      heldBack.set(
-        user,
-        all.flatMap((label, index) => (label !== null && data.labels[index] === null ? [index] : [])),
-      );
+      const task = await parse(entry, Task);
+      // A task hides the label of a held-back example.
+      const indices = [...all.keys()].filter((index) => all[index] !== null && task.labels[index] === null);
+      heldBack.set(user, indices);
     } else if (event?.type === 'fedbus.update.submitted') {
       const { user, base_model: model, metrics } = event.data;
       if (labels.has(user) && metrics.predictions > 0) updates.push({ user, model, entry });
     }
   }
-  const first = new Map(
-    updates.flatMap((update) =>
-      update.model === base && heldBack.get(update.user)?.length ? [[update.user, update]] : [],
-    ),
-  );
-  const counts = new Map<string, number>();
-  for (const { user, model } of updates) {
-    if (model !== base && first.has(user)) counts.set(model, (counts.get(model) ?? 0) + 1);
-  }
-  const often = [...counts].filter(([, count]) => 2 * count >= labels.size);
-  const round = Math.max(0, ...often.map(([model]) => rounds.get(model) ?? 0));
-  if (round === 0) return null;
-  const last = new Map(
-    updates.flatMap((update) =>
-      rounds.get(update.model) === round && first.has(update.user) ? [[update.user, update]] : [],
-    ),
-  );
-  const correct = async (user: string, entry: Entry): Promise<number> => {
-    const { predictions } = (await parse(entry, UpdateSubmitted)).metrics;
-    return heldBack.get(user)!.filter((index) => predictions[index] === labels.get(user)![index]).length;
-  };
-  const sums: Sums[] = [];
-  for (const user of labels.keys()) {
-    const [before, after] = [first.get(user), last.get(user)];
-    if (before === undefined || after === undefined) sums.push([user, 0, 0, 0]);
-    else {
-      sums.push([
-        user,
-        heldBack.get(user)!.length,
-        await correct(user, before.entry),
-        await correct(user, after.entry),
-      ]);
-    }
-  }
-  return resultsOf('held-back', round, labelled, sums);
+  return { rounds, heldBack, updates };
 }
 
 function resultsOf(
@@ -175,7 +211,7 @@ function resultsOf(
   { labels, hostile }: Labelled,
   sums: readonly Sums[],
 ): UserResults | null {
-  const users = sums.flatMap(([user, measured, before, after]) => {
+  const users = sums.flatMap(({ user, measured, before, after }) => {
     const examples = labels.get(user)!.filter((label) => label !== null).length;
     return measured === 0 ? [] : [{ user, examples, before: before / measured, after: after / measured }];
   });
@@ -191,6 +227,7 @@ function resultsOf(
   };
 }
 
+/** Reduce the accuracies to their means, their distribution and the users with the lowest ones. */
 export function summaryOf({ users, ...rest }: UserResults): UserSummary {
   const weights = users.map(({ examples }) => examples);
   return {
@@ -211,11 +248,15 @@ export function summaryOf({ users, ...rest }: UserResults): UserSummary {
 }
 
 function distribution(accuracies: readonly number[], weights: readonly number[]): Distribution {
-  const [count, tenth] = [accuracies.length, tenthOf(accuracies.length)];
+  const count = accuracies.length;
+  const tenth = tenthOf(count);
   const ordered = [...accuracies].sort((a, b) => a - b);
   const mean = sum(accuracies) / count;
   const histogram = new Array<number>(BINS).fill(0);
-  for (const accuracy of accuracies) histogram[Math.min(Math.trunc(accuracy * BINS), BINS - 1)]! += 1;
+  for (const accuracy of accuracies) {
+    const bin = Math.min(Math.trunc(accuracy * BINS), BINS - 1);
+    histogram[bin]! += 1;
+  }
   return {
     mean,
     weighted_mean: sum(accuracies.map((accuracy, index) => accuracy * weights[index]!)) / sum(weights),
@@ -228,5 +269,3 @@ function distribution(accuracies: readonly number[], weights: readonly number[])
 
 /** Return how many users are a tenth of them, at least one. */
 const tenthOf = (users: number): number => Math.ceil(users / 10);
-
-const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);

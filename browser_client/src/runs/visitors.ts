@@ -1,16 +1,28 @@
-/** Counts the visitors of a run and what they report. Mirrors agents/core/views/visitors.py, which explains the fields. */
+/**
+ * Counts what the visitors of a run report.
+ *
+ * A visitor is a browser on a website that embeds the run's model. Its user judges the model's predictions, and
+ * corrects the wrong ones. Nobody can verify the reported numbers. Mirrors agents/core/views/visitors.py.
+ */
 import { MOST_POOLS, POOLED_EXAMPLES } from '../schemas/generated/results';
 import type { RunContents } from './contents';
 import type { DataOf, KnownEvent } from './entry';
 import { ModelChoice } from './model_choice';
 
+/**
+ * The summed scores of the rounds `first` to `last`: `right` predictions out of `count` new examples. With masked
+ * updates, `count` is the number of updates, and `right` the noisy sum of their accuracies.
+ */
 export type Pool = Record<'first' | 'last' | 'count' | 'right', number>;
 
 export class VisitorsView {
-  readonly totals = new Map<string, readonly [number, number]>();
+  /** The examples that each visitor has judged and corrected so far, according to its latest update. */
+  readonly totals = new Map<string, { readonly judged: number; readonly corrected: number }>();
   /** What each round's visitors have reported. */
   readonly scores = new Map<number, Pool>();
+  /** Which model the web pages get. */
   readonly choice: ModelChoice;
+  /** The most new examples that count for one update. */
   readonly #cap: number;
   #removable: ReturnType<ModelChoice['removable']> | null = null;
 
@@ -22,17 +34,20 @@ export class VisitorsView {
     this.#cap = started.config.images_per_user;
   }
 
+  /** The round whose model pages get. The base model counts as round 0. */
   get shared_round(): number {
     return this.choice.round;
   }
 
+  /** For each round that starts from a model of the operator's choice, the round of that model. */
   get went_back(): ReadonlyMap<number, number> {
     return this.choice.went_back;
   }
 
   /** The result of `ModelChoice.removable`, kept until the next event because each row of a table asks for it. */
   get removable(): ReadonlyMap<number, ReadonlySet<string>> {
-    return (this.#removable ??= this.choice.removable());
+    this.#removable ??= this.choice.removable();
+    return this.#removable;
   }
 
   /** Apply the run's next event. */
@@ -41,10 +56,11 @@ export class VisitorsView {
     this.#removable = null;
     const { type, data } = event;
     if (type === 'fedbus.update.submitted') {
-      const [judged, corrected] = this.totals.get(data.client) ?? [0, 0];
-      this.totals.set(data.client, [data.metrics.judged, data.metrics.corrected]);
-      const added = Math.min(data.metrics.judged - judged, this.#cap);
-      const wrong = Math.max(0, Math.min(data.metrics.corrected - corrected, added));
+      const { judged, corrected } = data.metrics;
+      const before = this.totals.get(data.client) ?? { judged: 0, corrected: 0 };
+      this.totals.set(data.client, { judged, corrected });
+      const added = Math.min(judged - before.judged, this.#cap);
+      const wrong = Math.max(0, Math.min(corrected - before.corrected, added));
       if (added > 0 && this.has.user_figures) this.#add(data.round, added, added - wrong);
     } else if (type === 'fedbus.model.published') {
       const accuracy = data.privacy?.accuracy ?? null;
@@ -57,29 +73,43 @@ export class VisitorsView {
   }
 
   /** Count the new examples and the corrections of a round or of all. A count that the run lacks is left out. */
-  counts(round?: number): (readonly [string, number])[] {
+  counts(round?: number): (readonly [label: string, count: number])[] {
+    if (!this.has.user_figures) return [];
     const scores = round === undefined ? [...this.scores.values()] : [this.scores.get(round) ?? EMPTY];
     const { count, right } = scores.reduce(joined, EMPTY);
-    const all = [['new examples', count] as const, ['corrections', count - right] as const];
-    return this.has.user_figures ? all.slice(0, this.has.classes ? 2 : 1) : [];
+    const examples = ['new examples', count] as const;
+    return this.has.classes ? [examples, ['corrections', count - right]] : [examples];
   }
 
-  /** The scores of neighbouring rounds. A small rest joins the pool before it. Going back begins a new pool. */
+  /** The scores of neighbouring rounds, joined so that each rests on enough examples. Going back begins a new pool. */
   get pools(): Pool[] {
-    const scores = this.has.classes ? [...this.scores.values()].sort((a, b) => a.first - b.first) : [];
-    const size = Math.max(this.has.user_figures ? POOLED_EXAMPLES : 0, scores.reduce(joined, EMPTY).count / MOST_POOLS);
-    return [0, ...this.went_back.keys()].flatMap((start, at, starts) => {
-      const part = scores.filter(({ first }) => start <= first && first < (starts[at + 1] ?? Infinity));
-      const pools: Pool[] = [];
-      let left = part.reduce(joined, EMPTY).count;
-      for (const score of part) {
-        pools.push(Math.min(pools.at(-1)?.count ?? 0, left) >= size ? score : joined(pools.pop(), score));
-        left -= score.count;
-      }
-      return pools;
+    if (!this.has.classes) return [];
+    const scores = [...this.scores.values()].sort((a, b) => a.first - b.first);
+    const smallest = this.has.user_figures ? POOLED_EXAMPLES : 0;
+    const size = Math.max(smallest, countOf(scores) / MOST_POOLS);
+    const starts = [0, ...this.went_back.keys()];
+    return starts.flatMap((start, index) => {
+      const end = starts[index + 1] ?? Infinity;
+      const stretch = scores.filter(({ first }) => start <= first && first < end);
+      return pooled(stretch, size);
     });
   }
 }
+
+/** Join consecutive scores until their count reaches `size`. A smaller rest joins the pool before it. */
+function pooled(scores: readonly Pool[], size: number): Pool[] {
+  const pools: Pool[] = [];
+  let left = countOf(scores);
+  for (const score of scores) {
+    const isLastFull = (pools.at(-1)?.count ?? 0) >= size;
+    if (isLastFull && left >= size) pools.push(score);
+    else pools.push(joined(pools.pop(), score));
+    left -= score.count;
+  }
+  return pools;
+}
+
+const countOf = (scores: readonly Pool[]): number => scores.reduce(joined, EMPTY).count;
 
 const EMPTY: Pool = { first: 0, last: 0, count: 0, right: 0 };
 

@@ -1,4 +1,9 @@
-/** Finds the earlier models of a run with visitors to which its owner can go back without harm. */
+/**
+ * Finds the earlier models of a run with visitors to which its owner can go back without harm.
+ *
+ * The owner can take the answers of a round or of a visitor out of the model, for example after an attack. A later
+ * round then makes a model without them. Going back to a model from before that removal would bring those answers back.
+ */
 import type { Removal } from '../schemas/generated/events';
 import { isCounted } from './round_view';
 import type { RunView } from './run_view';
@@ -20,7 +25,7 @@ export function visitorsIn(view: RunView, round: number): string[] {
 
 /** Return the parts of a round that a later round has taken out. */
 function removedFrom(view: RunView, round: number): Part[] {
-  const later = [...view.visitors!.choice.taken_out].filter(([at]) => at > round);
+  const later = [...view.visitors!.choice.taken_out].filter(([removedIn]) => removedIn > round);
   if (later.length === 0) return [];
   const parts = visitorsIn(view, round).map((visitor) => ({ round, visitor }));
   return parts.filter((part) => later.some(([, removal]) => takesOut(removal, part)));
@@ -29,19 +34,20 @@ function removedFrom(view: RunView, round: number): Part[] {
 /** Return the rounds whose models would bring back answers that were taken out. */
 export function modelsWithRemovedAnswers(view: RunView): Set<number> {
   const { models, taken_out, newest } = view.visitors!.choice;
-  const removedIn = new Map<number, readonly Part[]>();
+  // For each model, the parts that it still contains although some round has taken them out.
+  const unwantedIn = new Map<number, readonly Part[]>();
   for (const [round, { parent }] of models) {
     const removal = taken_out.get(round);
-    const parts = [...(removedIn.get(parent) ?? []), ...removedFrom(view, round)];
-    removedIn.set(round, removal ? parts.filter((part) => !takesOut(removal, part)) : parts);
+    const parts = [...(unwantedIn.get(parent) ?? []), ...removedFrom(view, round)];
+    unwantedIn.set(round, removal ? parts.filter((part) => !takesOut(removal, part)) : parts);
   }
   // The owner has brought these back already.
-  const restored = new Set(removedIn.get(newest));
-  const bringsBack = (round: number): boolean => removedIn.get(round)!.some((part) => !restored.has(part));
+  const restored = new Set(unwantedIn.get(newest));
+  const bringsBack = (round: number): boolean => unwantedIn.get(round)!.some((part) => !restored.has(part));
   return new Set([...models.keys()].filter(bringsBack));
 }
 
-/** Return this round or the nearest that it continues, whose model pages have had and which brings nothing back. */
+/** Return `latest` or its nearest ancestor whose model web pages have had, and which brings no answers back. */
 export function safeRound(view: RunView, latest: number): number {
   const { models, shared } = view.visitors!.choice;
   const unwanted = modelsWithRemovedAnswers(view);

@@ -36,4 +36,3 @@ export function encodeTexts(texts: readonly string[], length: number, encode: En
   texts.forEach((text, index) => data.set(encode(text, length), index * length));
   return { count: texts.length, size: length, data };
 }
-export { decodeFile } from './decode'; // MOVED

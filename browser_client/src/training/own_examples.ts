@@ -75,5 +75,3 @@ export function withoutExampleData(metrics: UpdateMetrics, task: Task): UpdateMe
     own_examples: true,
   };
 }
-export type { Guess } from './logits'; // MOVED
-export { bestGuesses } from './logits'; // MOVED

@@ -111,10 +111,3 @@ export function findTensor(
   }
   return { shape, data };
 }
-export type { Images } from './shards'; // MOVED
-export { imageAt } from './shards'; // MOVED
-export { readImages } from './shards'; // MOVED
-export { sliceImages } from './shards'; // MOVED
-export { writeImages } from './shards'; // MOVED
-export { writeTokens } from './shards'; // MOVED
-export { writeVectors } from './shards'; // MOVED

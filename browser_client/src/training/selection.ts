@@ -49,4 +49,3 @@ export function* plainBatches(
     yield { indices, generatedInputs: new Float32Array(), generatedCount: 0, targets: indices.flatMap(targets) };
   }
 }
-export { nearest } from './levels'; // MOVED

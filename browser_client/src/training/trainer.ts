@@ -128,4 +128,3 @@ export interface Trainer {
   /** Stop the trainer immediately. No events follow. */
   end(): void;
 }
-export type { WorkerLike } from './restarting_worker'; // MOVED

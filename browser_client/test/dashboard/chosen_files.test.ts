@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { chosenIn, droppedIn } from '../../src/dashboard/data/upload';
+import { chosenIn, droppedIn } from '../../src/dashboard/data/chosen_files';
 
 const file = (path: string): File => {
   const made = new File(['1'], path.split('/').at(-1)!);

@@ -1,11 +1,9 @@
 import { expect, test, vi } from 'vitest';
 import {
-  changeText,
-  ageOf,
   asSentence,
   byteSize,
+  changeText,
   clockTime,
-  currentTask,
   exactTime,
   learningRateText,
   percent,
@@ -13,14 +11,16 @@ import {
   runTime,
   shortList,
   signedPoints,
-  statusText,
   toSignificant,
-  userCells,
 } from '../../src/dashboard/format';
-import { aligned, lastRoundOfAxis, tickTime } from '../../src/dashboard/parts/charts';
+import { aligned, tickTime } from '../../src/dashboard/parts/charts';
+import { lastRoundOfAxis } from '../../src/dashboard/parts/learning_curves';
 import { countsOf, gridFor } from '../../src/dashboard/parts/user_grid';
+import { statusText } from '../../src/dashboard/run/progress_text';
+import { ageOf, currentTask, userCells } from '../../src/dashboard/user_states';
+import { processedLabel } from '../../src/runs/processed_examples';
 import { foldProgress, newRunView, type RunClient, type RunView } from '../../src/runs/run_view';
-import { differences, flatten, processedLabel, type RunStart, settingsOf } from '../../src/runs/settings_table';
+import { differences, flatten, type RunStart, settingsOf } from '../../src/runs/settings_table';
 import type { Ref } from '../../src/schemas/generated/protocol';
 import { foldStored, type StoredEvent } from '../runs/views';
 import { vectors } from '../vectors';

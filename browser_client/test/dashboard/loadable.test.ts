@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { startLoading } from '../../src/dashboard/context';
+import { startLoading } from '../../src/dashboard/loading';
 import { GatewayError } from '../../src/gateway/api';
 import { ObjectError } from '../../src/objects/store';
 

@@ -4,7 +4,8 @@ import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } 
 import { CLASS_MEASURE_KEYS } from '../../src/runs/criterion';
 import { parseDetails } from '../../src/runs/details';
 import { about } from '../../src/runs/durations';
-import { expectedExamples, type RunStart, trainsOnAll } from '../../src/runs/settings_table';
+import { expectedExamples, trainsOnAll } from '../../src/runs/processed_examples';
+import type { RunStart } from '../../src/runs/settings_table';
 import { vectors } from '../vectors';
 
 const cases = vectors<{

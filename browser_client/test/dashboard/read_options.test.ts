@@ -1,12 +1,6 @@
 import { expect, test } from 'vitest';
-import {
-  asking,
-  fieldsFor,
-  usedColumns,
-  withArguments,
-  withColumn,
-  withOption,
-} from '../../src/dashboard/data/options';
+import { usedColumns, withArguments, withColumn, withOption } from '../../src/dashboard/data/option_changes';
+import { asking, fieldsFor } from '../../src/dashboard/data/option_fields';
 import type { DataSummary } from '../../src/schemas/generated/uploads';
 
 const column = (name: string): { name: string; type: string; content: string } => ({

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { subjectOf } from '../../src/dashboard/pages/runs';
+import { subjectOf } from '../../src/dashboard/parts/run_row';
 import { DEFAULT_KIND } from '../../src/schemas/generated/constants';
 
 test.each([

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { GatewayError } from '../../src/gateway/answers';
 import type { ClientView } from '../../src/gateway/client';
-import { Phone, type PhoneLearner } from '../../src/lesson/phone/phone';
+import { Phone, type PhoneClient } from '../../src/lesson/phone/phone';
 import { Reporter } from '../../src/lesson/phone/reporter';
 import { keepSeat, keptSeat } from '../../src/lesson/phone/storage';
 import { MAX_PHOTOS, type PhoneReport, type PhoneView } from '../../src/schemas/generated/lesson';
@@ -32,7 +32,7 @@ class Setup {
   readonly phone: Phone;
 
   constructor(seat = SEAT) {
-    const learner: PhoneLearner = {
+    const client: PhoneClient = {
       view: { connection: 'open', problem: '' } as ClientView,
       start: () => undefined,
       pause: () => this.calls.push('pause'),
@@ -52,7 +52,7 @@ class Setup {
     this.phone = new Phone(
       seat,
       reporter,
-      () => learner,
+      () => client,
       () => undefined,
     );
     this.show({});

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
+import { formatPoints } from '../../src/dashboard/format';
 import {
   changes,
   displayName,
-  formatPoints,
   majorityBaseline,
   mostFrequent,
   parseDetails,

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { type Entry, search } from '../../src/runs/entry';
+import type { Entry } from '../../src/runs/entry';
+import { search } from '../../src/runs/event_filter';
 
 function entry(
   type: string,

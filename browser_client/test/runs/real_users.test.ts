@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest';
-import { stateOf, statusText } from '../../src/dashboard/format';
 import { metricBy, reportedCriteria, scoreText, toneOf } from '../../src/dashboard/metric';
+import { statusText } from '../../src/dashboard/run/progress_text';
+import { stateOf } from '../../src/dashboard/user_states';
 import { bestRound } from '../../src/runs/best';
-import { doubtsOfUsers } from '../../src/runs/site_answers';
 import { awaitedUsers, problemOf, userCurves } from '../../src/runs/real_users';
 import { rejectedTasks } from '../../src/runs/round_view';
 import { currentRound, newRunView } from '../../src/runs/run_view';
+import { doubtsOfUsers } from '../../src/runs/site_answers';
 import { foldStored } from './views';
 
 const REF = { size: 4, sha256: 'a'.repeat(64) };

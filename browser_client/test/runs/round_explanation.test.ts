@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest';
-import { computationStart, explainRound, median, roundSeconds, secondsByStage } from '../../src/runs/timing';
+import { explainRound } from '../../src/runs/round_explanation';
 import { newRoundView, type RoundView, type TaskView } from '../../src/runs/round_view';
+import { median } from '../../src/runs/statistics';
+import { computationStart, roundSeconds, secondsByStage } from '../../src/runs/timing';
 
 const at = (seconds: number): string => new Date(Date.UTC(2026, 0, 1) + 1000 * seconds).toISOString();
 

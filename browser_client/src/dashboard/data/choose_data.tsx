@@ -3,39 +3,50 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { displayName } from '../../runs/details';
 import { record } from '../../schemas/checks';
+import { Manifest } from '../../schemas/generated/manifest';
 import { messageOf } from '../../training/engine';
-import { startLoading, useDroppedFiles, useManifest, useModel } from '../context';
+import { useDroppedFiles, useModel } from '../context';
 import { byteSize, counted, modelText, percent, quantity, shortList } from '../format';
+import { startLoading } from '../loading';
 import type { OpenRun } from '../model';
 import { Bar, Card, FileButton, Problem } from '../parts/elements';
-import { type ChosenFiles, chosenIn, type DataList, dataList, droppedIn } from './upload';
+import { newRun } from '../route';
+import { useManifest } from '../run_objects';
+import { wordingOf } from '../wording';
+import { type ChosenFiles, chosenIn, droppedIn } from './chosen_files';
+import { type DataList, dataList } from './upload';
 
 /** Prefix that tells the ids of uploaded data from names of runs in the list. Names of runs have no slash. */
 const DATA = 'data/';
 
+/**
+ * The card at the top of the form. `like` is the name of the chosen run, and `data` the id of the chosen upload. If
+ * both are empty, the sample data are chosen.
+ */
 export function ChooseData({ like, data }: { like: string; data: string }): JSX.Element {
   const model = useModel();
   const { dataUpload: upload } = model;
   const [stored, setStored] = useState<DataList | null>(null);
-  const runs = [...new Set([...model.runsForTabs.map(({ run }) => run), ...(like === '' ? [] : [like])])].reverse();
+  const runNames = new Set(model.runsForTabs.map(({ run }) => run));
+  if (like !== '') runNames.add(like);
+  const runs = [...runNames].reverse();
   const entries = stored?.entries.filter(({ phase }) => phase !== 'uploading') ?? [];
   useEffect(() => {
     const { api } = model;
+    if (api === null) return undefined;
     // Only the list is missing if this fails. A problem of the gateway has a banner above every view.
-    return api === null
-      ? undefined
-      : startLoading(
-          () => api.get('data', dataList),
-          ({ value }) => setStored(value),
-        );
+    return startLoading(
+      () => api.get('data', dataList),
+      ({ value }) => setStored(value),
+    );
   }, [data, upload.isSending]);
   const start = (chosen: ChosenFiles): void =>
     void upload.start(chosen, (id) => model.go({ view: 'new', like: '', data: id }));
   const canUpload = stored !== null && stored.problem === '';
   useDroppedFiles(canUpload ? (_, transfer) => void droppedIn(transfer).then(start) : null, canUpload);
   const go = (value: string): void => {
-    const isData = value.startsWith(DATA);
-    model.go({ view: 'new', way: 'try', like: isData ? '' : value, data: isData ? value.slice(DATA.length) : '' });
+    const form = newRun('try');
+    model.go(value.startsWith(DATA) ? { ...form, data: value.slice(DATA.length) } : { ...form, like: value });
   };
   return (
     <Card title="Data and model" id="what-from">
@@ -147,17 +158,19 @@ function DeleteData({ id, onDeleted }: { id: string; onDeleted: () => void }): J
 export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
   const { value: manifest } = useManifest(run);
   if (manifest === null) return null;
-  const { name, model } = manifest;
-  const classes = shortList(model.classes.map(displayName));
+  const { has, users } = run.playback.view;
   return (
     <p id="sources">
-      Model: {modelText(name)}. It learns from the data of{' '}
-      {run.playback.view.visitors ? 'visitors' : quantity(run.playback.view.users, 'users')}.{' '}
-      {'vocabulary' in model
-        ? `It sorts texts into ${counted(model.classes.length)} classes: ${classes}.`
-        : 'tokens' in model
-          ? `It predicts the next token of a text, out of ${counted(model.classes.length)} tokens.`
-          : `Its classes are: ${classes}.`}
+      Model: {modelText(manifest.name)}. It learns from the data of {wordingOf(has).learnsFrom(users)}.{' '}
+      {predictionText(manifest)}
     </p>
   );
+}
+
+function predictionText({ model }: Manifest): string {
+  const count = counted(model.classes.length);
+  const classes = shortList(model.classes.map(displayName));
+  if ('vocabulary' in model) return `It sorts texts into ${count} classes: ${classes}.`;
+  if ('tokens' in model) return `It predicts the next token of a text, out of ${count} tokens.`;
+  return `Its classes are: ${classes}.`;
 }

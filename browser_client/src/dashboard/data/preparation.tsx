@@ -1,17 +1,17 @@
 /**
- * Follows the preparation of uploaded data, and shows it in the form for a new run: progress, questions, what the
- * gateway has understood, and the model.
+ * Shows in the form for a new run how far the gateway has prepared uploaded data: its progress, its questions, what it
+ * has understood, and the model that it has built. prepared_data.ts loads that state.
  */
 import type { JSX } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
 import { DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
-import { messageOf } from '../../training/engine';
-import { isLost, useModel } from '../context';
+import { useModel } from '../context';
 import { capital, counted, quantity } from '../format';
 import { Banner, Bar, Card, ExternalText, Problem, Warning } from '../parts/elements';
-import { Columns, DataOptions, withArguments, withColumn } from './options';
+import { withArguments, withColumn } from './option_changes';
+import { Columns, DataOptions } from './options';
+import type { PreparedData } from './prepared_data';
 import { Examples, Figures, Labels, Notes } from './summary';
-import { type DataState, dataState, type Options } from './upload';
+import type { DataState } from './upload';
 
 /** Options whose problems are no questions about the data. */
 const CHOICES = ['model', 'labeller'];
@@ -139,92 +139,4 @@ function ModelCard(props: {
       </button>
     </Card>
   );
-}
-
-/** Milliseconds between requests for the progress of a preparation. */
-const POLL_MS = 400;
-/** Milliseconds until the next request if the gateway cannot be reached. */
-const RETRY_MS = 3_000;
-
-export interface PreparedData {
-  /** Null until the gateway has answered. */
-  readonly state: DataState | null;
-  /** Null until the data are prepared. While they are prepared again, this is the earlier summary. */
-  readonly summary: DataSummary | null;
-  /** Why the gateway did not answer, such as that the data were deleted. */
-  readonly problem: string;
-  /** Prepare the data again with these options. */
-  readonly prepare: (options: Options) => void;
-}
-
-/** Load the state of the data with this id, and load it again while the gateway is preparing them. */
-export function usePreparedData(id: string): PreparedData {
-  const { api, dataUpload } = useModel();
-  const [state, setState] = useState<DataState | null>(null);
-  const [summary, setSummary] = useState<DataSummary | null>(null);
-  const [problem, setProblem] = useState('');
-  /** Changes with each preparation, which starts the effect below again. */
-  const [attempt, setAttempt] = useState(0);
-  const wasResumed = useRef(false);
-  /** Number of calls of `prepare`. */
-  const orders = useRef(0);
-  const isSending = dataUpload.id === id && dataUpload.isSending;
-
-  const prepare = (options: Options): void => {
-    orders.current += 1;
-    // Show the new options at once, so that the next change starts from them.
-    const now = { options, phase: 'waiting', is_prepared: false, problem: null, model: null } as const;
-    setState((before) => before && { ...before, ...now });
-    api!.post(`data/${id}/prepare`, { options }, dataState).then(
-      (next) => {
-        setState(next);
-        setAttempt((count) => count + 1);
-      },
-      (error: unknown) => {
-        setProblem(messageOf(error));
-        // Load the gateway's state as soon as it can be reached.
-        if (isLost(error)) setAttempt((count) => count + 1);
-      },
-    );
-  };
-
-  useEffect(() => {
-    if (id === '' || api === null || isSending) return undefined;
-    let isCurrent = true;
-    let timer = 0;
-    let isSummaryLoaded = false;
-    const load = async (): Promise<void> => {
-      const ordered = orders.current;
-      const next = await api.get(`data/${id}`, dataState);
-      const found = next.is_prepared && !isSummaryLoaded ? await api.get(`data/${id}/summary`, DataSummary) : null;
-      // An answer with the options before the latest change would undo it.
-      if (!isCurrent || ordered !== orders.current) return;
-      setState(next);
-      setProblem('');
-      if (found !== null) {
-        setSummary(found);
-        isSummaryLoaded = true;
-      }
-      const wasInterrupted = next.phase === 'over' && next.model === null && next.problem === null;
-      if (next.phase === 'waiting' || next.phase === 'preparing') timer = window.setTimeout(run, POLL_MS);
-      else if (wasInterrupted && !wasResumed.current) {
-        // The gateway was restarted during the preparation.
-        wasResumed.current = true;
-        prepare(next.options);
-      }
-    };
-    const run = (): void => {
-      load().catch((error: unknown) => {
-        if (!isCurrent) return;
-        setProblem(messageOf(error));
-        if (isLost(error)) timer = window.setTimeout(run, RETRY_MS);
-      });
-    };
-    run();
-    return () => {
-      isCurrent = false;
-      clearTimeout(timer);
-    };
-  }, [id, attempt, isSending]);
-  return { state, summary, problem, prepare };
 }

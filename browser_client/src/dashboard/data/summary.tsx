@@ -6,12 +6,13 @@ import { sidesOf } from '../../training/manifest';
 import { counted, NONE, quantity } from '../format';
 import { Card, ExternalText, Figure } from '../parts/elements';
 import { FoldingCard } from '../parts/folding_card';
-import { ImageCanvas } from '../parts/gallery';
+import { ImageCanvas } from '../parts/image_canvas';
 import { Table } from '../parts/tables';
 
 /** Classes with a row of their own at first. More would push the rest of the page out of sight. */
 const CLASSES_SHOWN = 12;
 
+/** The numbers of examples, classes and columns. */
 export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
   const { examples, held_out: heldOut, owners, class_count: classes, skipped_count: skipped } = summary;
   return (
@@ -37,13 +38,14 @@ export function Labels({ summary }: { summary: DataSummary }): JSX.Element | nul
           <ExternalText>{label}</ExternalText> is a number from {counted(amount.low)} to {counted(amount.high)}.
         </p>
         <div class="histogram" role="img" aria-label={`Distribution of ${label}`}>
-          {amount.bars.map((height, at) => (
-            <i key={at} style={{ height: `${(100 * height) / most}%` }} />
+          {amount.bars.map((height, index) => (
+            <i key={index} style={{ height: `${(100 * height) / most}%` }} />
           ))}
         </div>
       </Card>
     );
   }
+  // `users` counts the examples of a class that the users train on.
   // The run labels photos without class folders.
   if (classes.every(({ users, held_out: heldOut }) => users + heldOut === 0)) return null;
   const most = Math.max(...classes.map(({ users, held_out: heldOut }) => users + heldOut), 1);
@@ -80,6 +82,7 @@ export function Labels({ summary }: { summary: DataSummary }): JSX.Element | nul
   );
 }
 
+/** A few examples with their labels, as rows, texts or images. */
 export function Examples({ summary }: { summary: DataSummary }): JSX.Element | null {
   const { images, texts, rows, header, labels, label, columns } = summary;
   if (labels.length === 0) return null;
@@ -88,10 +91,10 @@ export function Examples({ summary }: { summary: DataSummary }): JSX.Element | n
     return (
       <Card title="Example rows" id="examples" class="whole">
         <Table label="Example rows" class="rows" head={[label || 'Label', ...header]}>
-          {rows.map((row, at) => (
-            <tr key={at}>
+          {rows.map((row, index) => (
+            <tr key={index}>
               <th scope="row">
-                <ExternalText>{labels[at]!}</ExternalText>
+                <ExternalText>{labels[index]!}</ExternalText>
               </th>
               {row.map((cell, column) => (
                 <td key={column}>
@@ -105,17 +108,17 @@ export function Examples({ summary }: { summary: DataSummary }): JSX.Element | n
       </Card>
     );
   }
-  const item = (at: number, content: ComponentChildren): JSX.Element => (
-    <li class="example" key={at}>
+  const item = (index: number, content: ComponentChildren): JSX.Element => (
+    <li class="example" key={index}>
       {content}
-      <span class="label">{labels[at] === '' ? 'no label' : <ExternalText>{labels[at]!}</ExternalText>}</span>
+      <span class="label">{labels[index] === '' ? 'no label' : <ExternalText>{labels[index]!}</ExternalText>}</span>
     </li>
   );
   if (images === null) {
     return (
       <Card title="Example texts" id="examples" class="whole">
         <ol class="gallery" data-type="texts">
-          {texts.map((text, at) => item(at, <p>{text}</p>))}
+          {texts.map((text, index) => item(index, <p>{text}</p>))}
         </ol>
       </Card>
     );
@@ -126,7 +129,9 @@ export function Examples({ summary }: { summary: DataSummary }): JSX.Element | n
   return (
     <FoldingCard title="Example images" id="examples" class="whole">
       <ol class="gallery">
-        {labels.map((_, at) => item(at, <ImageCanvas images={decoded} index={at} label={`example image ${at + 1}`} />))}
+        {labels.map((_, index) =>
+          item(index, <ImageCanvas images={decoded} index={index} label={`example image ${index + 1}`} />),
+        )}
       </ol>
     </FoldingCard>
   );

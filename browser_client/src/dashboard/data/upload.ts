@@ -6,6 +6,7 @@ import { type GatewayApi, GatewayError } from '../../gateway/api';
 import { withRetries } from '../../objects/requests';
 import { type Checked, integer, list, literal, optional, record, text } from '../../schemas/checks';
 import { PreparationReport, UploadEntry } from '../../schemas/generated/uploads';
+import type { ChosenFiles } from './chosen_files';
 
 /** Options to read the data, by name. Lists are names of columns. */
 export type Options = UploadEntry['options'];
@@ -57,7 +58,8 @@ export function* uploadBodies(files: readonly SourceFile[]): Generator<Blob> {
       const header = describe(file.size).length;
       if (size > 0 && size + header >= MAX_REQUEST) {
         yield new Blob(parts);
-        [parts, size] = [[], 0];
+        parts = [];
+        size = 0;
       }
       const length = Math.min(file.size - offset, MAX_REQUEST - size - header);
       parts.push(describe(length), file.slice(offset, offset + length));
@@ -68,57 +70,7 @@ export function* uploadBodies(files: readonly SourceFile[]): Generator<Blob> {
   if (size > 0) yield new Blob(parts);
 }
 
-export interface ChosenFiles {
-  /** Name of the file or folder. */
-  readonly name: string;
-  readonly files: readonly SourceFile[];
-  /** Number of hidden files, which systems and programs add to folders. They are not uploaded. */
-  readonly hidden: number;
-}
-
-/** Return files chosen in a dialog. Those of a folder have paths that begin with its name. */
-export function chosenIn(files: readonly File[]): ChosenFiles {
-  return visible(files.map((file) => ({ path: file.webkitRelativePath || file.name, file })));
-}
-
-/**
- * Return dropped files, also those in folders. Call this in the handler of the event, because the browser clears the
- * dropped items afterwards.
- */
-export async function droppedIn(transfer: DataTransfer): Promise<ChosenFiles> {
-  const entries = [...transfer.items].map((item) => item.webkitGetAsEntry?.() ?? null);
-  const files = [...transfer.files];
-  if (!entries.some((entry) => entry?.isDirectory)) return chosenIn(files);
-  const found: SourceFile[] = [];
-  for (const entry of entries) if (entry !== null) await collect(entry, found);
-  return visible(found);
-}
-
-async function collect(entry: FileSystemEntry, found: SourceFile[]): Promise<void> {
-  const path = entry.fullPath.replace(/^\//, '');
-  if (entry.isFile) {
-    const file = await new Promise<File>((resolve, reject) => (entry as FileSystemFileEntry).file(resolve, reject));
-    found.push({ path, file });
-    return;
-  }
-  const reader = (entry as FileSystemDirectoryEntry).createReader();
-  for (;;) {
-    // Chromium returns at most 100 entries at a time.
-    const entries = await new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
-    if (entries.length === 0) return;
-    for (const inner of entries) await collect(inner, found);
-  }
-}
-
-function visible(all: readonly SourceFile[]): ChosenFiles {
-  const files = all.filter(({ path }) => !path.split('/').some((part) => part.startsWith('.') || part === '__MACOSX'));
-  const [first = { path: '' }] = files;
-  const [folder = '', ...below] = first.path.split('/');
-  const isOne = files.length === 1 || (below.length > 0 && files.every(({ path }) => path.startsWith(`${folder}/`)));
-  const name = isOne ? folder : `${folder} and ${files.length - 1} more`;
-  return { name, files, hidden: all.length - files.length };
-}
-
+/** The upload of one set of files at a time. It calls `onChange` whenever its fields change. */
 export class DataUpload {
   /** The gateway's name for the data. Empty before an upload has begun. */
   id = '';

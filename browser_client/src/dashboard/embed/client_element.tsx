@@ -1,6 +1,10 @@
-/** Show `<fedbus-client>` in the dashboard, as any page would. */
+/**
+ * Shows `<fedbus-client>` in the dashboard. That is the custom element through which the visitors of any website try a
+ * run's model and teach it.
+ */
 import { h, type JSX } from 'preact';
-import { useDroppedFiles, useLoaded, useModel } from '../context';
+import { useDroppedFiles, useModel } from '../context';
+import { useLoaded } from '../loading';
 import { Problem } from '../parts/elements';
 
 export function ClientElement(attributes: { token: string; owner?: string; policy?: string }): JSX.Element {
@@ -10,7 +14,7 @@ export function ClientElement(attributes: { token: string; owner?: string; polic
     'element',
     () => import(/* @vite-ignore */ new URL('client-element.js', document.baseURI).href),
   );
-  // A dropped photo is no recording.
+  // Without a handler, the dashboard would try to open a dropped photo as a recording.
   useDroppedFiles(() => undefined, null);
   if (problem !== '') return <Problem>This view failed to load: {problem}. Reload the dashboard.</Problem>;
   return h('fedbus-client', { gateway: api!.base, ...attributes });

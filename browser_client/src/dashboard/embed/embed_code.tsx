@@ -1,4 +1,7 @@
-/** The code that puts a run with visitors into the owner's page, with a new token for that page's origin. */
+/**
+ * Gives the owner of a website the HTML that lets its visitors take part in a run. The gateway creates that code, with
+ * a new token for the website's origin.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { GatewayApi } from '../../gateway/api';
@@ -12,6 +15,7 @@ import { ClientElement } from './client_element';
 import { CopyBlock } from './copy_block';
 import { mayManage, PageFields, problemsOfPage, useOwnersPage } from './owners_page';
 
+/** The gateway's answer. `link` and `preview` let people try the run without the website. */
 const Embedded = record({
   html: text(),
   link: text(),
@@ -35,6 +39,7 @@ export function EmbedCode({ run, isRequested = false }: { run: string; isRequest
   );
 }
 
+/** Ask for the owner's page until the gateway has created its code, and then show the code. */
 function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; isRequested: boolean }): JSX.Element {
   const [page, setPage] = useOwnersPage();
   // The gateway cannot show a token again. This one is public, so the tab may keep it.

@@ -1,4 +1,7 @@
-/** Ask for the page that shows a run to visitors, and for its owner. */
+/**
+ * The form fields that describe the web page on which visitors take part in a run: its address, owner and privacy
+ * policy.
+ */
 import type { JSX } from 'preact';
 import type { GatewayApi } from '../../gateway/api';
 import { type Checked, named, record, text } from '../../schemas/checks';
@@ -10,12 +13,13 @@ const OwnersPage = record({ address: text(), owner: text(), policy: text() });
 type OwnersPage = Checked<typeof OwnersPage>;
 const checkResult = record({ problems: named(text()) });
 
-/** All forms share one draft, because the next run is probably for the same site. */
+/** All forms share one draft, because the next run is probably for the same website. */
 export const useOwnersPage = () => useDraft('owners-page', OwnersPage, { address: '', owner: '', policy: '' });
 
 /** Return whether this dashboard can start runs and create tokens. */
 export const mayManage = (model: Model): boolean => model.hasRole('admin') && model.me?.steers === true;
 
+/** Let the gateway check the fields, and return what to correct. */
 export async function problemsOfPage(api: GatewayApi, page: OwnersPage): Promise<Problems> {
   return (await api.post('pages/check', { ...page, gateway: api.base }, checkResult)).problems;
 }

@@ -1,4 +1,7 @@
-/** Choose the ranges and ticks of the axes in a fit's figures. */
+/**
+ * Chooses the ranges and ticks of the axes in the figures of a fitted regression model. An axis of odds or hazard
+ * ratios is logarithmic: its range and values are natural logarithms, and only its labels are ratios.
+ */
 import type { Effect } from '../../schemas/generated/results';
 import { roundText } from './numbers';
 
@@ -54,6 +57,7 @@ export function linearAxis(range: Range, smallestStep = 0): Axis {
   return { ...range, ticks: roundValues(range, smallestStep).map((value) => ({ value, text: roundText(value) })) };
 }
 
+/** Return round ratios in a range of logarithms, as densely as their labels fit. */
 function roundRatios({ low, high }: Range): number[] {
   if (high - low < Math.log(NARROW_FACTOR)) return roundValues({ low: Math.exp(low), high: Math.exp(high) });
   const exponents = roundValues({ low: Math.floor(low / Math.LN10), high: high / Math.LN10 }, 1);
@@ -62,8 +66,10 @@ function roundRatios({ low, high }: Range): number[] {
     const ratios = exponents.flatMap((exponent) => mantissas.map((mantissa) => mantissa * 10 ** exponent));
     return ratios.filter(isInside);
   });
+  const sparsest = choices.at(-1)!;
   const skipsPowers = high - low > MOST_STEPS * Math.LN10;
-  return (!skipsPowers && choices.find((ratios) => ratios.length <= MOST_STEPS + 1)) || choices.at(-1)!;
+  if (skipsPowers) return sparsest;
+  return choices.find((ratios) => ratios.length <= MOST_STEPS + 1) ?? sparsest;
 }
 
 /** Return an axis with all estimates and with "no effect". It cuts an interval that would squeeze all others. */

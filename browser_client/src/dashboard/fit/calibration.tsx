@@ -1,4 +1,4 @@
-/** Plot the predicted against the observed outcomes in groups of held-out rows. */
+/** The calibration plot in the report of a fit: predicted against observed outcomes, in groups of held-out rows. */
 import type { JSX } from 'preact';
 import type { CalibrationGroup } from '../../schemas/generated/events';
 import type { FitResult } from '../../schemas/generated/results';
@@ -26,6 +26,7 @@ export function Calibration(props: { result: FitResult; groups: readonly Calibra
   return <Drawing id="calibration" title="Calibration" caption={CAPTION} draw={draw} />;
 }
 
+/** Draw the square panel of one outcome, `width` pixels wide. */
 function panelOf({ family, classes, predicts }: FitResult, groups: readonly CalibrationGroup[], width: number): Strip {
   const values = groups.flatMap(({ predicted, observed }) => [predicted, observed]);
   const axis = linearAxis(rangeOf(family === 'quantity' ? values : [0, ...values]));

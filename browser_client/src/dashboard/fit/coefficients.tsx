@@ -1,4 +1,7 @@
-/** The table of a fit's coefficients, in the units of their columns. */
+/**
+ * The table of a fitted regression model's coefficients, in the units of their columns. effects.ts explains their
+ * kinds.
+ */
 import { Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Effect, FitResult } from '../../schemas/generated/results';
@@ -12,6 +15,7 @@ import { effectTexts, numberText, pText } from './numbers';
 import { Row } from './table_rows';
 
 const FILE = 'coefficients.csv';
+/** What an estimate changes, for each family of models. */
 const CHANGED = { classes: 'the log-odds', quantity: 'the label', survival: 'the log-hazard' };
 
 /** A column of the table: its heading, its cell for an effect, and that for a reference category. */
@@ -27,9 +31,11 @@ function fieldsOf({ ratio, effects }: FitResult): Field[] {
     { name: 'Estimate', text: ({ estimate }) => numberText(estimate), ofReference: '0' },
     { name: 'Standard error', text: ({ standard_error }) => numberText(standard_error) },
   ];
-  if (isRatio) fields.push({ name: capital(ratio), text: (each) => effectTexts(each, true).value, ofReference: '1' });
-  fields.push({ name: '95% interval', text: (each) => effectTexts(each, isRatio).interval });
-  if (effects.some(({ p_value }) => p_value !== null)) fields.push({ name: 'p', text: (each) => pText(each.p_value) });
+  if (isRatio)
+    fields.push({ name: capital(ratio), text: (effect) => effectTexts(effect, true).value, ofReference: '1' });
+  fields.push({ name: '95% interval', text: (effect) => effectTexts(effect, isRatio).interval });
+  if (effects.some(({ p_value }) => p_value !== null))
+    fields.push({ name: 'p', text: (effect) => pText(effect.p_value) });
   return fields;
 }
 
@@ -75,6 +81,7 @@ export function Coefficients({ result }: { result: FitResult }): JSX.Element {
   );
 }
 
+/** The rows for one column of the data: a single effect, or a heading with a row for each level or knot. */
 function Column({ effects, fields }: { effects: readonly Effect[]; fields: readonly Field[] }): JSX.Element {
   const first = effects[0]!;
   const cells = (effect: Effect): string[] => fields.map(({ text }) => text(effect));

@@ -1,4 +1,7 @@
-/** Write coefficients.csv. Mirrors agents/tools/analysis/fit_tables.py. */
+/**
+ * Writes the coefficients of a fitted model as CSV. The file must equal the one that
+ * agents/tools/analysis/fit_tables.py writes, so numbers are formatted as in Python.
+ */
 import type { Effect, FitResult } from '../../schemas/generated/results';
 
 export const INTERCEPT = '(intercept)';

@@ -1,4 +1,7 @@
-/** The curve of each number in an additive model, in panels that share their vertical axis. */
+/**
+ * Draws the effect of each numeric column in an additive model as a curve. A curve connects the estimates at its knots,
+ * which are quantiles of the column. All panels share their vertical axis.
+ */
 import type { JSX } from 'preact';
 import type { Effect, FitResult } from '../../schemas/generated/results';
 import { capital } from '../format';
@@ -41,6 +44,7 @@ interface Shared {
   readonly width: number;
 }
 
+/** Draw the panel of one column, with its confidence band. */
 function panelOf(knots: readonly Effect[], { outcome, vertical, name, width }: Shared): Strip {
   const { column, unit, reference } = knots[0]!;
   const { axis, places, isByRank } = axisOf(knots);

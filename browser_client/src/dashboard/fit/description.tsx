@@ -26,7 +26,7 @@ export function Description({ paper }: { paper: Paper }): JSX.Element {
   for (const { name, evaluation } of paper.sites) {
     if (evaluation?.description) sources.push({ name, description: evaluation.description });
   }
-  const hasHeldOut = paper.isLinear && paper.sites.length > 0;
+  const hasHeldOut = paper.usesAllRows && paper.sites.length > 0;
   const [shown, more] = useFirstRows(sources, FIRST_COLUMNS, 'columns');
   return (
     <Card title="Table 1. Rows in the fit" id="description">
@@ -44,9 +44,10 @@ export function Description({ paper }: { paper: Paper }): JSX.Element {
   );
 }
 
+/** One table, with a column for each source. The pooled description decides which lines it has. */
 function Part({ pooled, sources }: { pooled: RowsDescription; sources: readonly Source[] }): JSX.Element {
   const descriptions = sources.map(({ description }) => description);
-  const counts = (key: 'rows' | 'incomplete'): string[] => descriptions.map((each) => counted(each[key]));
+  const counts = (key: 'rows' | 'incomplete'): string[] => descriptions.map((description) => counted(description[key]));
   return (
     <Table
       label="Rows in the fit"
@@ -62,10 +63,12 @@ function Part({ pooled, sources }: { pooled: RowsDescription; sources: readonly 
   );
 }
 
+/** The lines for one column of the data. */
 function Column(props: { lines: readonly Characteristic[]; descriptions: readonly RowsDescription[] }): JSX.Element {
   const { lines, descriptions } = props;
   const first = lines[0]!;
-  const cells = (line: Characteristic): string[] => descriptions.map((each) => characteristicText(line, each));
+  const cells = (line: Characteristic): string[] =>
+    descriptions.map((description) => characteristicText(line, description));
   const hasHeading = first.mean === null && lines.length > 1;
   return (
     <>

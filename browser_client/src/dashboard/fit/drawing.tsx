@@ -1,4 +1,4 @@
-/** Show a figure at the width of its card, and save it as an SVG file that is the same on every screen. */
+/** The card around a figure of a fit's report. It draws the figure at its own width, and offers it as an SVG file. */
 import { type JSX, render } from 'preact';
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { useRunName } from '../context';
@@ -38,6 +38,7 @@ export function sideBySide(panels: readonly Strip[]): Strip {
   return { width: width * panels.length, height, content: <>{moved}</> };
 }
 
+/** Stack the strips into one file, with a white background. */
 function svgFile(title: string, strips: readonly Strip[]): Blob {
   const width = Math.max(...strips.map((strip) => strip.width)) + 2 * GAP;
   const stacked = [];

@@ -1,4 +1,9 @@
-/** Group the effects of a fit, and name what each one compares. */
+/**
+ * Arranges the effects of a fitted regression model for its tables and figures.
+ *
+ * An effect is a coefficient with its interval. It is the `intercept`, the `slope` of a numeric column, a `level` of a
+ * categorical column, or a `knot` of an additive model's curve. Levels and knots are compared with a reference.
+ */
 import type { Effect, FitResult } from '../../schemas/generated/results';
 import { roundText } from './numbers';
 
@@ -22,9 +27,9 @@ export function grouped<T>(items: readonly T[], keyOf: (item: T) => string | num
 /** Return the effects of these kinds, in a block for each outcome. */
 export function blocksOf({ effects, classes }: FitResult, kinds: readonly Effect['kind'][]): Block[] {
   const chosen = effects.filter(({ kind }) => kinds.includes(kind));
-  return grouped(chosen, ({ outcome }) => outcome).map((own) => ({
-    title: classes.length > 2 ? `${own[0]!.outcome} vs ${classes[0]}` : '',
-    columns: grouped(own, ({ column }) => column),
+  return grouped(chosen, ({ outcome }) => outcome).map((ofOutcome) => ({
+    title: classes.length > 2 ? `${ofOutcome[0]!.outcome} vs ${classes[0]}` : '',
+    columns: grouped(ofOutcome, ({ column }) => column),
   }));
 }
 

@@ -52,6 +52,7 @@ function valueText(effect: Effect, isRatio: boolean): string {
   return `${value} (${interval})`;
 }
 
+/** Divide the width among the names on the left, the axis, and the values on the right. */
 function layoutOf(effects: readonly Effect[], isRatio: boolean, width: number): Layout {
   const widest = (widthOf: (effect: Effect) => number): number => Math.max(...effects.map(widthOf)) + GAP;
   const names = widest(({ column }) => textWidth(column, true));
@@ -63,6 +64,7 @@ function layoutOf(effects: readonly Effect[], isRatio: boolean, width: number): 
   return { axis: effectAxis(effects, isRatio), isRatio, isStacked, width, nameWidth, left, right: width - values };
 }
 
+/** Draw each outcome, in parts of about equal length that each have their own axis. */
 function stripsOf(result: FitResult, blocks: readonly Block[], width: number): Strip[] {
   const layout = layoutOf(effectsIn(blocks).map(perUsualStep), result.ratio !== '', width);
   return blocks.flatMap(({ title, columns }) => {
@@ -98,6 +100,7 @@ function stripOf(result: FitResult, title: string, effects: readonly Effect[], l
   return { width, height: bottom + AXIS_HEIGHT, content };
 }
 
+/** Label a row with its column and its comparison. Only the first row of a column needs the column's name. */
 function Names({ effect, layout, isFirst }: { effect: Effect; layout: Layout; isFirst: boolean }): JSX.Element {
   const { isStacked, width } = layout;
   const y = isStacked ? -LINE : 0;

@@ -16,7 +16,9 @@ const SMALLEST_FRACTION = 0.05;
 
 const isFraction = (ratio: number): boolean => ratio >= SMALLEST_FRACTION && ratio < 1;
 const withMinus = (text: string): string => text.replaceAll('-', '−');
-const needsExponent = (size: number): boolean => size > 0 && (size < SMALLEST_PLAIN || size >= LARGEST_PLAIN);
+function needsExponent(size: number): boolean {
+  return size > 0 && (size < SMALLEST_PLAIN || size >= LARGEST_PLAIN);
+}
 
 /** Format a number with so many significant digits, but keep all digits before the point: "0.120", "18,608". */
 export function numberText(value: number, digits = USUAL_DIGITS): string {
@@ -41,6 +43,7 @@ export function pText(p: number | null): string {
 
 /** Format an effect or its ratio, and the interval. A ratio gets the digits that tell its limits apart. */
 export function effectTexts({ estimate, low, high }: Effect, isRatio: boolean): { value: string; interval: string } {
+  // Show the digit before the point, and the decimals down to the second digit of the interval's width.
   const needed = high > low ? 2 - Math.floor(Math.log10(high - low)) : 0;
   const digits = Math.min(MOST_DIGITS, Math.max(USUAL_DIGITS, needed));
   // Give 0.98 as many decimals as 1.02.

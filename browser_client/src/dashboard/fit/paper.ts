@@ -1,4 +1,8 @@
-/** Collect what the report of a fit shows from the events of its run. */
+/**
+ * Collects what the report of a fit shows from the events of its run. In a fit, sites send sums over their rows, from
+ * which the server solves a regression model. The report has the tables and figures of a research paper.
+ */
+import { estimatesFromAllRows } from '../../runs/contents';
 import type { Playback } from '../../runs/playback';
 import { problemOf, type RealUser } from '../../runs/real_users';
 import type { ModelEvaluated, UserEvaluated } from '../../schemas/generated/events';
@@ -7,7 +11,7 @@ import type { FitResult } from '../../schemas/generated/results';
 
 export interface PaperSite {
   readonly name: string;
-  /** Its answer to the final model. */
+  /** Its scores for the final model. */
   readonly evaluation: UserEvaluated | undefined;
   /** Why it has no part in the fit, or no score. Empty for most sites. */
   readonly remark: string;
@@ -15,7 +19,9 @@ export interface PaperSite {
 
 export interface Paper {
   readonly result: FitResult;
-  readonly isLinear: boolean;
+  /** Whether the estimates also rest on the rows that sites hold out. */
+  readonly usesAllRows: boolean;
+  /** Whether masks hide the sums of single sites. */
   readonly isMasked: boolean;
   /** The sites that the reader may see. A simulation with prepared data has none. */
   readonly sites: readonly PaperSite[];
@@ -29,13 +35,13 @@ export const resultRef = (playback: Playback): Ref | null =>
 
 /** Return the sites of a run, or `only` the one whose report this is. It knows nothing about the others. */
 export const visibleSites = ({ view }: Playback, only: string | undefined): RealUser[] =>
-  [...view.real_users.values()].filter(({ user }) => user === (only ?? user));
+  [...view.real_users.values()].filter(({ user }) => only === undefined || user === only);
 
 export function paperOf(playback: Playback, result: FitResult, only: string | undefined): Paper {
   const { round } = playback.latestData('fedbus.model.published')!;
   return {
     result,
-    isLinear: playback.latestData('fedbus.run.started')?.config.fit === 'linear',
+    usesAllRows: estimatesFromAllRows(playback.latestData('fedbus.run.started')!),
     isMasked: playback.view.has.budget,
     sites: visibleSites(playback, only).map((site) => siteAfter(round, site)),
     evaluation: playback.latestData('fedbus.model.evaluated', round),

@@ -1,11 +1,11 @@
-/** The result of a fit, as the tables and figures of a paper. */
+/** Shows the result of a fit, which is a regression model solved from sums, as the tables and figures of a paper. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { RunView } from '../../runs/run_view';
 import { parseJson } from '../../schemas/checks';
 import { FitResult } from '../../schemas/generated/results';
-import { useLoaded } from '../context';
 import { quantity } from '../format';
+import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
 import { Banner, Card, ExternalText } from '../parts/elements';
 import { Calibration } from './calibration';
@@ -69,7 +69,8 @@ function Sections({ paper, view }: { paper: Paper; view: RunView }): JSX.Element
 }
 
 function Summary({ result, view }: { result: FitResult; view: RunView }): JSX.Element {
-  const owners = `${view.simulated === null ? '' : 'simulated '}${view.real_users.size > 0 ? 'sites' : 'users'}`;
+  const nouns = view.real_users.size > 0 ? 'sites' : 'users';
+  const owners = view.simulated === null ? nouns : `simulated ${nouns}`;
   const button = (
     <button type="button" class="mini" onClick={() => print()}>
       Print

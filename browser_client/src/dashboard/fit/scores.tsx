@@ -59,8 +59,8 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
   );
 }
 
-function explanation({ isLinear }: Paper): string {
-  const together = isLinear
+function explanation({ usesAllRows }: Paper): string {
+  const together = usesAllRows
     ? 'The estimates use all complete rows, so for “together” a site scores the model refitted without its own held-out rows.'
     : '“Together” is the model above, which has not seen these rows.';
   return `${together} “Alone” is the same kind of model from the site's training rows only.`;

@@ -1,9 +1,13 @@
-/** The report that a site writes for itself. It has no other views, because a site sees only a part of the events. */
+/**
+ * The report of a fit that one site, such as a hospital, writes for itself. viewer.tsx shows it in place of the
+ * dashboard, because a site sees only a part of the run's events.
+ */
 import type { JSX } from 'preact';
 import { doubtsOfUsers } from '../../runs/site_answers';
-import { RunName, runStartOf } from '../context';
+import { RunName } from '../context';
 import type { OpenRun } from '../model';
 import { Warning } from '../parts/elements';
+import { runStartOf } from '../run_objects';
 import { visibleSites } from './paper';
 import { FitReport } from './report';
 

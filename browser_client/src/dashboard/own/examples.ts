@@ -8,7 +8,7 @@ export interface OwnExample<Item> {
   readonly isInCard?: boolean;
 }
 
-/** Convert examples into a shard, which the run's model takes. */
+/** Convert examples into a shard: the bytes in which the training worker takes a user's examples. */
 export type Encode<Item> = (items: readonly Item[]) => Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>>;
 
 /** Examples of one type. An `Item` is an image file, a row or a text. */
@@ -20,6 +20,7 @@ export class OwnList<Item> {
   problem = '';
   #encode: Encode<Item> | null = null;
   #format = '';
+  /** Counts the conversions, so that only the latest one sets `shard`. */
   #conversions = 0;
 
   constructor(
@@ -55,33 +56,38 @@ export class OwnList<Item> {
   }
 
   async remove(index: number): Promise<void> {
-    this.#edit(this.chosen.filter((_, at) => at !== index));
+    this.#edit(this.chosen.filter((_, position) => position !== index));
     await this.#convert();
   }
 
   label(index: number, label: string): void {
-    this.#edit(this.chosen.map((example, at) => (at === index ? { ...example, label } : example)));
+    this.#edit(this.chosen.map((example, position) => (position === index ? { ...example, label } : example)));
     this.onChange();
   }
 
   /** Keep the labels that the person has accepted by training on them. Later models can predict other ones. */
   accept(classes: readonly string[], predictions: readonly (number | null)[]): void {
     const labels = this.labels(classes, predictions);
-    this.#edit(this.chosen.map((example, at) => ({ ...example, label: classes[labels[at] ?? -1] ?? null })));
+    this.#edit(
+      this.chosen.map((example, position) => ({ ...example, label: classes[labels[position] ?? -1] ?? null })),
+    );
   }
 
   /** Return the class index of each example: the chosen one or else the predicted one. */
   labels(classes: readonly string[], predictions: readonly (number | null)[]): readonly (number | null)[] {
     const indices = new Map(classes.map((name, index) => [name, index]));
-    return this.chosen.map(({ label }, at) => indices.get(label ?? '') ?? predictions[at] ?? null);
+    return this.chosen.map(({ label }, position) => indices.get(label ?? '') ?? predictions[position] ?? null);
   }
 
   async #convert(): Promise<void> {
-    const conversion = ++this.#conversions;
+    this.#conversions += 1;
+    const conversion = this.#conversions;
     this.shard = null;
     const items = this.chosen.map(({ item }) => item);
-    // Wait also if there is nothing to convert. Effects call this during a rendering, which `onChange` must not interrupt.
-    const shard = await (items.length === 0 || this.#encode === null ? null : this.#encode(items));
+    const encoding = items.length === 0 || this.#encode === null ? null : this.#encode(items);
+    // Wait also if there is nothing to convert. Effects call this during a rendering, which `onChange` must not
+    // interrupt.
+    const shard = await encoding;
     // The examples may have changed while images were being converted.
     if (conversion !== this.#conversions) return;
     this.shard = shard;

@@ -1,7 +1,7 @@
 /** The predictions of a run's newest model for examples from this device. Predicting changes no model. */
 import { useEffect } from 'preact/hooks';
 import { displayName } from '../../runs/details';
-import type { Guess } from '../../training/own_examples';
+import type { Guess } from '../../training/logits';
 import { useModel } from '../context';
 import { percent } from '../format';
 import type { OpenRun } from '../model';
@@ -13,7 +13,7 @@ export interface Guesses {
   readonly status: string;
 }
 
-/** Predict the classes of a shard's examples, and again with each new model of the run. */
+/** Predict the classes of the examples that `shard` encodes, and again with each new model of the run. */
 export function useGuesses({ playback }: OpenRun, shard: Uint8Array<ArrayBuffer> | null): Guesses {
   const tab = useModel().tab!;
   const hasEnded = playback.view.finished_at !== null;
@@ -34,6 +34,7 @@ export function useGuesses({ playback }: OpenRun, shard: Uint8Array<ArrayBuffer>
   };
 }
 
+/** Format the guesses for one example: "cat 80%, dog 15%". */
 export function guessText(guesses: readonly Guess[] | null, classes: readonly string[], isQuantity = false): string {
   if (guesses === null) return 'predicting …';
   // The levels of a quantity have no probabilities.

@@ -1,15 +1,15 @@
-/** Own images for a run's model: a card to try photos, and a card for each class to add photos for the training. */
+/** The cards in which a person gives a run's model images from this device, to try the model or to train it. */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { displayName } from '../../runs/details';
 import type { ImageSpec, Manifest } from '../../schemas/generated/manifest';
 import { targetOf, toImages } from '../../training/image_files';
-import { type Images, readImages, writeImages } from '../../training/safetensors';
+import { type Images, readImages, writeImages } from '../../training/shards';
 import { useModel } from '../context';
 import { percent, shortList } from '../format';
 import type { OpenRun } from '../model';
 import { Bar, Card, ExternalText, FileButton, Problem } from '../parts/elements';
-import { ImageCanvas } from '../parts/gallery';
+import { ImageCanvas } from '../parts/image_canvas';
 import type { Encode, OwnExample, OwnList } from './examples';
 import { useGuesses } from './guesses';
 import { OwnTraining } from './training';
@@ -30,7 +30,7 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
   const encode = convertingOnce((file) => toImages([file], target, invertLight));
   for (const list of [own.images, own.tried]) void list.convertTo(format, encode);
   const add = (files: readonly File[], label: string | null = null): void =>
-    void readable(files, label).then((read) => own.images.add(...read));
+    void readable(files, label).then(({ examples, problem }) => own.images.add(examples, problem));
   const converted = useImages(own.images);
   const hasCards = classes.length <= MAX_CARDS;
   const inversion = isGrey && (
@@ -84,18 +84,19 @@ function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: 
   const { tried } = own;
   const images = useImages(tried);
   const { guesses, status } = useGuesses(run, tried.shard);
-  const choose = (files: readonly File[]): void => void readable(files, null).then((read) => tried.replace(...read));
+  const choose = (files: readonly File[]): void =>
+    void readable(files, null).then(({ examples, problem }) => tried.replace(examples, problem));
   return (
     <Card title="Try the model" id="try" aside={<FileButton label="Try a photo" accept="image/*" onChoose={choose} />}>
       <Problem>{tried.problem}</Problem>
       {images !== null && tried.chosen.length > 0 && (
         <>
           <ol class="tried plain">
-            {tried.chosen.map(({ item }, at) => (
-              <li key={at}>
-                <ImageCanvas images={images} index={at} label={item.name} />
+            {tried.chosen.map(({ item }, position) => (
+              <li key={position}>
+                <ImageCanvas images={images} index={position} label={item.name} />
                 <div>
-                  {guesses?.[at]?.map(({ index, share }) => (
+                  {guesses?.[position]?.map(({ index, share }) => (
                     <div key={index} class="guess">
                       <ExternalText>{displayName(classes[index]!)}</ExternalText> <span>{percent(share)}</span>
                       <Bar label={classes[index]!} share={share} />
@@ -114,7 +115,10 @@ function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: 
   );
 }
 
-const useImages = ({ shard }: OwnList<File>): Images | null => useMemo(() => shard && readImages(shard), [shard]);
+/** Return the images as the model gets them, or null while they are being converted. */
+function useImages({ shard }: OwnList<File>): Images | null {
+  return useMemo(() => shard && readImages(shard), [shard]);
+}
 
 /** Return an encoder that converts each file only once. People add photos one by one, and large ones decode slowly. */
 function convertingOnce(convert: (file: File) => Promise<Images>): Encode<File> {
@@ -123,23 +127,21 @@ function convertingOnce(convert: (file: File) => Promise<Images>): Encode<File> 
     for (const file of files) if (!converted.has(file)) converted.set(file, await convert(file));
     const first = converted.get(files[0]!)!;
     const data = new Uint8Array(files.length * first.data.length);
-    files.forEach((file, at) => data.set(converted.get(file)!.data, at * first.data.length));
+    files.forEach((file, index) => data.set(converted.get(file)!.data, index * first.data.length));
     return writeImages({ ...first, count: files.length, data });
   };
 }
 
 /** Return the files as examples of a class, and a problem that names those that the browser cannot read as images. */
-async function readable(files: readonly File[], label: string | null): Promise<[OwnExample<File>[], string]> {
+async function readable(files: readonly File[], label: string | null) {
   const unreadable: string[] = [];
-  const read: OwnExample<File>[] = [];
+  const examples: OwnExample<File>[] = [];
   for (const file of files) {
     const bitmap = await createImageBitmap(file).catch(() => null);
     if (bitmap === null) unreadable.push(file.name);
-    else read.push({ item: file, label, isInCard: label !== null });
+    else examples.push({ item: file, label, isInCard: label !== null });
     bitmap?.close();
   }
-  return [
-    read,
-    unreadable.length > 0 ? `This browser cannot read these files as images: ${unreadable.join(', ')}.` : '',
-  ];
+  if (unreadable.length === 0) return { examples, problem: '' };
+  return { examples, problem: `This browser cannot read these files as images: ${unreadable.join(', ')}.` };
 }

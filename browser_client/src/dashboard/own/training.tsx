@@ -1,17 +1,21 @@
-/** Lets a person check the model's predictions for own images, rows or texts, correct them, and train on the result. */
+/**
+ * The card in which a person trains a run's model on examples from this device. It shows the model's prediction for
+ * each example, and the person corrects it before training. images.tsx, rows.tsx and texts.tsx add the examples.
+ */
 import type { ComponentChildren, JSX } from 'preact';
 import { useContext } from 'preact/hooks';
 import { ownRisk } from '../../privacy/wording';
 import { displayName } from '../../runs/details';
-import { trainsOnAll } from '../../runs/settings_table';
-import { nearest } from '../../training/selection';
-import { runStartOf, useDroppedFiles, useModel } from '../context';
+import { trainsOnAll } from '../../runs/processed_examples';
+import { nearest } from '../../training/levels';
+import { useDroppedFiles, useModel } from '../context';
 import { quantity } from '../format';
 import type { OpenRun } from '../model';
-import { obstacleOf, RunOffer } from '../parts/consent';
 import { Card, ExternalText, FileButton, Problem } from '../parts/elements';
+import { obstacleOf, RunOffer } from '../parts/offer';
+import { runStartOf } from '../run_objects';
 import type { OwnList } from './examples';
-import { guessText, useGuesses } from './guesses';
+import { type Guesses, guessText, useGuesses } from './guesses';
 
 /** The types of examples that a person can add, in the words of the page. */
 export type Noun = 'images' | 'rows' | 'texts';
@@ -19,6 +23,7 @@ export type Noun = 'images' | 'rows' | 'texts';
 interface Props<Item> {
   readonly run: OpenRun;
   readonly noun: Noun;
+  /** The person's examples of this type. */
   readonly own: OwnList<Item>;
   readonly classes: readonly string[];
   /** The quantities that the classes stand for, if the model estimates a quantity. */
@@ -35,7 +40,7 @@ interface Props<Item> {
 }
 
 export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
-  const { run, noun, own, classes, levels, onFiles, onCardFiles, titleOf, renderItem, children } = props;
+  const { run, noun, own, classes, onFiles, onCardFiles, children } = props;
   const model = useModel();
   const name = run.playback.run;
   const participation = model.tab?.participation ?? null;
@@ -44,15 +49,16 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const isTraining = !hasEnded && model.own.isTraining(name, own);
   // The person agrees to the terms that the page shows at the moment of the click.
   const offer = useContext(RunOffer);
-  const agreed = offer?.state === 'open' && !obstacleOf(offer.terms, model.tab!.demands.policy, true) ? offer : null;
-  const unused = isTraining ? (participation?.view.ownProblem ?? '') : '';
+  const isAcceptable = offer?.state === 'open' && !obstacleOf(offer.terms, model.tab!.demands.policy, true);
+  const agreed = isAcceptable ? offer : null;
+  const whyUnused = isTraining ? (participation?.view.ownProblem ?? '') : '';
 
   useDroppedFiles(onFiles, own);
 
-  const predictions = own.chosen.map((_, at) => guesses?.[at]?.[0]?.index ?? null);
+  const predictions = own.chosen.map((_, index) => guesses?.[index]?.[0]?.index ?? null);
   const labels = own.labels(classes, predictions);
-  const wrong = labels.filter((label, at) => label !== predictions[at]).length;
-  const all = trainsOnAll(runStartOf(run));
+  const wrong = labels.filter((label, index) => label !== predictions[index]).length;
+  const hasNothingToLearn = wrong === 0 && !trainsOnAll(runStartOf(run));
   const train = async (): Promise<void> => {
     const loaded = await model.tab!.load();
     own.accept(classes, predictions);
@@ -67,49 +73,14 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
     model.drawNow();
   };
   const cards = onCardFiles === undefined ? [] : classes;
-  // An example stays where the person has added it, so that choosing a class does not move it away.
-  const places = own.chosen.map(({ label, isInCard }) => (isInCard && cards.includes(label!) ? label : null));
-  /** Show the examples in the card of a class, or with null those in no card. */
-  const gallery = (card: string | null): JSX.Element | false =>
-    own.shard !== null &&
-    places.includes(card) && (
-      <ol class="gallery own" data-type={noun} aria-label={card === null ? `Your ${noun}` : `Your ${noun} of ${card}`}>
-        {own.chosen.map(({ item, label }, index) => {
-          if (places[index] !== card) return null;
-          const title = titleOf(item, index);
-          // An estimated quantity is neither right nor wrong.
-          const isComparable = label !== null && guesses !== null && levels === undefined;
-          const shown = guesses?.[index]?.slice(0, card === null ? undefined : 1) ?? null;
-          return (
-            <li
-              key={index}
-              class="example"
-              data-match={isComparable && labels[index] !== predictions[index] ? 'no' : 'unknown'}
-            >
-              {renderItem(item, index)}
-              {card === null && (
-                <LabelInput
-                  title={title}
-                  classes={classes}
-                  levels={levels}
-                  chosen={labels[index]!}
-                  onChoose={(chosen) => own.label(index, chosen)}
-                />
-              )}
-              <small>{guessText(shown, classes, levels !== undefined)}</small>
-              <button type="button" class="mini" aria-label={`Remove ${title}`} onClick={() => void own.remove(index)}>
-                Remove
-              </button>
-            </li>
-          );
-        })}
-      </ol>
-    );
-  const isUsed = isTraining && !unused;
+  const gallery = (card: string | null): JSX.Element => (
+    <OwnGallery {...props} {...{ card, cards, guesses, predictions, labels }} />
+  );
+  const isUsed = isTraining && !whyUnused;
   const hint = (): string => {
     if (status !== '') return status;
     if (agreed === null) return `The tab cannot use your ${noun} for this run. The reason is below.`;
-    if (wrong === 0 && !all && !isUsed)
+    if (hasNothingToLearn && !isUsed)
       return `This run trains only on ${noun} that the model gets wrong. Add or correct one.`;
     const risk = ownRisk(agreed.terms, noun);
     if (isUsed) return `The tab trains on them once per round. ${risk}`;
@@ -147,7 +118,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
       )}
       {children}
       <Problem>{guesses === null ? (participation?.view.problem ?? '') : ''}</Problem>
-      <Problem>{unused && `The tab does not use your ${noun} any more, because ${unused}.`}</Problem>
+      <Problem>{whyUnused && `The tab does not use your ${noun} any more, because ${whyUnused}.`}</Problem>
       {gallery(null)}
       {own.shard !== null && !hasEnded && (
         <div class="tools reach">
@@ -156,7 +127,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
             <button
               type="button"
               id="train-own"
-              disabled={agreed === null || guesses === null || (wrong === 0 && !all)}
+              disabled={agreed === null || guesses === null || hasNothingToLearn}
               onClick={() => void train()}
             >
               Train on these {noun}
@@ -170,6 +141,60 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
         </div>
       )}
     </Card>
+  );
+}
+
+interface GalleryProps<Item> extends Props<Item> {
+  /** The class whose card contains this gallery, or null for the examples that are in no card. */
+  readonly card: string | null;
+  /** All classes that have a card. */
+  readonly cards: readonly string[];
+  readonly guesses: Guesses['guesses'];
+  /** The predicted and the chosen class index of each example. */
+  readonly predictions: readonly (number | null)[];
+  readonly labels: readonly (number | null)[];
+}
+
+function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
+  const { noun, own, classes, levels, titleOf, renderItem, card, cards, guesses, predictions, labels } = props;
+  // An example stays where the person has added it, so that choosing a class does not move it away.
+  const places = own.chosen.map(({ label, isInCard }) => {
+    return isInCard && cards.includes(label!) ? label : null;
+  });
+  if (own.shard === null || !places.includes(card)) return null;
+  const mostGuesses = card === null ? Infinity : 1;
+  return (
+    <ol class="gallery own" data-type={noun} aria-label={card === null ? `Your ${noun}` : `Your ${noun} of ${card}`}>
+      {own.chosen.map(({ item, label }, index) => {
+        if (places[index] !== card) return null;
+        const title = titleOf(item, index);
+        // An estimated quantity is neither right nor wrong.
+        const isComparable = label !== null && guesses !== null && levels === undefined;
+        const shown = guesses?.[index]?.slice(0, mostGuesses) ?? null;
+        return (
+          <li
+            key={index}
+            class="example"
+            data-match={isComparable && labels[index] !== predictions[index] ? 'no' : 'unknown'}
+          >
+            {renderItem(item, index)}
+            {card === null && (
+              <LabelInput
+                title={title}
+                classes={classes}
+                levels={levels}
+                chosen={labels[index]!}
+                onChoose={(chosen) => own.label(index, chosen)}
+              />
+            )}
+            <small>{guessText(shown, classes, levels !== undefined)}</small>
+            <button type="button" class="mini" aria-label={`Remove ${title}`} onClick={() => void own.remove(index)}>
+              Remove
+            </button>
+          </li>
+        );
+      })}
+    </ol>
   );
 }
 

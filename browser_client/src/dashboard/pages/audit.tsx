@@ -1,13 +1,17 @@
-/** What an attack finds in one user's update and in the sums of its round. The gateway computes all of it. */
+/**
+ * The page of a privacy audit. The gateway tries to rebuild a user's images from one update and from the sums of its
+ * round, and the page shows the results beside the true images.
+ */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { fromBase64 } from '../../schemas/bytes';
 import { Audit, type AuditColumn } from '../../schemas/generated/audit';
-import { useLoaded, useModel, useRunName } from '../context';
+import { useModel, useRunName } from '../context';
 import { asSentence, capital, toDecimals } from '../format';
+import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
 import { Banner, Card, Chip, ExternalText, Heading, Link, Notice } from '../parts/elements';
-import { ImageCanvas } from '../parts/gallery';
+import { ImageCanvas } from '../parts/image_canvas';
 
 interface AuditProps {
   readonly run: OpenRun;
@@ -49,16 +53,9 @@ export function AuditPage({ run, round, user }: AuditProps): JSX.Element {
   const path = `runs/${useRunName()}/rounds/${round}/users/${encodeURIComponent(user)}/audit`;
   const { value: audit, problem } = useLoaded(run.feed && path, () => api!.compute(path, Audit));
   if (audit === null) {
+    const status = problem === '' ? 'The gateway is attacking the update …' : asSentence(problem);
     return (
-      <Notice title={TITLE}>
-        {run.feed === null ? (
-          <Command run={run} round={round} user={user} />
-        ) : problem === '' ? (
-          'The gateway is attacking the update …'
-        ) : (
-          asSentence(problem)
-        )}
-      </Notice>
+      <Notice title={TITLE}>{run.feed === null ? <Command run={run} round={round} user={user} /> : status}</Notice>
     );
   }
   const verdict = <ExternalText>{audit.verdict}</ExternalText>;
@@ -105,6 +102,7 @@ export function AuditPage({ run, round, user }: AuditProps): JSX.Element {
   );
 }
 
+/** A table with a row for each true image, and a column for each thing that was attacked. */
 function Pictures({ audit }: { audit: Audit }): JSX.Element {
   return (
     <table id="pictures">
@@ -147,6 +145,7 @@ function Pictures({ audit }: { audit: Audit }): JSX.Element {
   );
 }
 
+/** The rebuilt image that comes closest to a true one. */
 function Candidate({ audit, column, row }: { audit: Audit; column: AuditColumn; row: number }): JSX.Element {
   const picture = column.pictures[row];
   if (picture === undefined) {

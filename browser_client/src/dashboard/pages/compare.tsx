@@ -1,48 +1,28 @@
-/** Compare runs: scores, cost and results by class, and the settings that differ. */
-import { type ComponentChildren, Fragment, type JSX } from 'preact';
+/** The page that compares runs side by side. Its tables of results are in compare/. */
+import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { areComparable, bestRound, isIndependent, keptRounds, resultOf } from '../../runs/best';
-import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/class_measures';
 import { hasEvaluations } from '../../runs/contents';
-import { type ClassMeasure, measureOf, valueIn } from '../../runs/criterion';
+import { measureOf } from '../../runs/criterion';
 import { modelCurve, type XAxis } from '../../runs/curves';
-import { displayName, formatPoints } from '../../runs/details';
-import { duration, formatSeconds } from '../../runs/durations';
-import { privacyText } from '../../runs/privacy';
+import { formatSeconds } from '../../runs/durations';
 import { roundsDone, type RunView } from '../../runs/run_view';
 import { differences, settingsOf, shortDigest } from '../../runs/settings_table';
-import { roundSeconds, usualSeconds } from '../../runs/timing';
+import { roundSeconds } from '../../runs/timing';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
-import { MEASURES } from '../../schemas/generated/measures';
-import { CLASS_MEASURES, DEFAULT_CRITERION, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
-import { runStartOf, useDetails, useModel } from '../context';
-import {
-  byteSize,
-  capital,
-  changeText,
-  counted,
-  percent,
-  quantity,
-  roundName,
-  roundsText,
-  toDecimals,
-} from '../format';
-import { criteriaOf, metricBy, metricOf, sharedName, sharedText } from '../metric';
-import { isMissing, type OpenRun, titleOf } from '../model';
-import { AxisChoice, type Curve, LineChart, useCriterion } from '../parts/charts';
-import { MAX_CLASSES } from '../parts/class_measures';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { ByClass } from '../compare/by_class';
+import { ByRun, type Compared, MAX_RUNS, titleAmong } from '../compare/by_run';
+import { Results } from '../compare/results';
+import { useModel } from '../context';
+import { capital, NONE, percent, roundName, toDecimals } from '../format';
+import { metricBy, sharedName, sharedText } from '../metric';
+import { isMissing } from '../model';
+import { type Curve, LineChart } from '../parts/charts';
 import { Banner, Card, Heading, Link, markedIn } from '../parts/elements';
-import { Table, useFirstRows } from '../parts/tables';
+import { AxisChoice, useCriterion } from '../parts/learning_curves';
+import { reportedPoints } from '../parts/visitors';
+import { runStartOf } from '../run_objects';
 import { labelOf } from '../setting_names';
-
-/** Maximum number of runs in a comparison, because there are six curve colours that are easy to distinguish. */
-export const MAX_RUNS = 6;
-
-/** Return the title of a run. That of a recording says so if the gateway's run of the same name is among `names`. */
-function titleAmong(name: string, names: readonly string[]): string {
-  const title = titleOf(name);
-  return title !== name && names.includes(title) ? `${title} (recording)` : title;
-}
 
 export function ComparePage({ names }: { names: readonly string[] }): JSX.Element {
   const model = useModel();
@@ -86,16 +66,18 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
         </Banner>
       )}
       {shown.length < 2 && <Suggestion shown={shown} />}
-      {runs.length === 0 ? (
-        <p class="lead">Choose up to {MAX_RUNS} runs to compare.</p>
-      ) : runs.every(({ playback }) => playback.isRead) ? (
-        <Comparison names={available} runs={runs} />
-      ) : (
-        <p class="lead" role="status">
-          Loading the runs …
-        </p>
-      )}
+      <ComparisonOnceRead names={available} runs={runs} />
     </>
+  );
+}
+
+function ComparisonOnceRead({ names, runs }: Compared): JSX.Element {
+  if (runs.length === 0) return <p class="lead">Choose up to {MAX_RUNS} runs to compare.</p>;
+  if (runs.every(({ playback }) => playback.isRead)) return <Comparison names={names} runs={runs} />;
+  return (
+    <p class="lead" role="status">
+      Loading the runs …
+    </p>
   );
 }
 
@@ -103,10 +85,10 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
 function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null {
   const model = useModel();
   const models = new Map(model.runList?.map((line) => [line.run, line.models]));
-  const others = model.comparable.filter(
-    (name) => !shown.includes(name) && (models.get(name) ?? roundsDone(model.run(name).playback.view)) > 0,
-  );
-  const added = others.slice(shown.length - 2);
+  const modelsOf = (name: string): number => models.get(name) ?? roundsDone(model.run(name).playback.view);
+  const others = model.comparable.filter((name) => !shown.includes(name) && modelsOf(name) > 0);
+  const lacking = 2 - shown.length;
+  const added = others.slice(-lacking);
   const runs = [...shown, ...added];
   if (runs.length < 2) return null;
   return (
@@ -118,40 +100,23 @@ function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null
   );
 }
 
-interface Compared {
-  /** The runs' names in dashboard URLs. A run from a file can have the same name in its events as another run. */
-  readonly names: readonly string[];
-  readonly runs: readonly OpenRun[];
-}
-
 function Comparison({ names, runs }: Compared): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
   const views = runs.map(({ playback }) => playback.view);
   const curves = (pointsOf: (view: RunView) => Curve['points']): Curve[] =>
-    views.map((view, at) => ({ name: titleAmong(names[at]!, names), colour: `run-${at}`, points: pointsOf(view) }));
+    views.map((view, index) => ({
+      name: titleAmong(names[index]!, names),
+      colour: `run-${index}`,
+      points: pointsOf(view),
+    }));
   const [criterion, choice] = useCriterion(views);
   const chosen = criterion === DEFAULT_CRITERION ? null : metricBy(criterion, DEFAULT_KIND);
   const scores = curves((view) => modelCurve(view, axis, criterion));
   const loss = curves((view) => modelCurve(view, axis, 'loss'));
   const isScored = views.some(({ has }) => hasEvaluations(has));
-  const reported = curves(({ visitors }) => visitors?.pools.map((it) => [it.last, it.right / it.count]) ?? []);
-  const time = curves(({ rounds }) =>
-    [...rounds.values()].flatMap((round) => {
-      const seconds = roundSeconds(round);
-      return seconds === null ? [] : [[round.round, seconds] as const];
-    }),
-  );
+  const reported = curves(reportedPoints);
+  const time = curves(durationPoints);
   const kinds = views.map(({ kind }) => kind);
-  const settings = differences(runs.map((run) => settingsOf(runStartOf(run))));
-  // Name the base model of a run that continues another run in the comparison.
-  const modelNames = new Map(
-    views.flatMap((view, at) =>
-      [...view.rounds.values()].flatMap(({ round, model }) =>
-        model === null ? [] : [[shortDigest(model), `${names[at]}, ${roundName(round)}`] as const],
-      ),
-    ),
-  );
-  const textOf = (value: string): string => modelNames.get(value) ?? (value || '–');
   return (
     <>
       <Card
@@ -188,181 +153,45 @@ function Comparison({ names, runs }: Compared): JSX.Element {
       </Card>
       <div class="columns">
         <Results names={names} runs={runs} />
-        <Card title="Settings that differ" id="differences">
-          {settings.length === 0 ? (
-            <p class="lead">All settings are the same.</p>
-          ) : (
-            <ByRun
-              label="Settings that differ"
-              first="Setting"
-              names={names}
-              rows={settings.map(({ name, values }) => [labelOf(name), values.map(textOf)])}
-            />
-          )}
-        </Card>
+        <DifferingSettings names={names} runs={runs} />
       </div>
       {views.every(({ has }) => has.classes) && <ByClass names={names} runs={runs} measure={measureOf(criterion)} />}
     </>
   );
 }
 
-/** A table with a column for each run. A row consists of its name and a cell for each run. */
-function ByRun(props: {
-  label: string;
-  first: string;
-  names: readonly string[];
-  rows: readonly (readonly [string, readonly ComponentChildren[]])[];
-}): JSX.Element {
-  const head = [
-    props.first,
-    ...props.names.map((name, at) => ({ text: titleAmong(name, props.names), style: markedIn(`run-${at}`) })),
-  ];
-  return (
-    <Table label={props.label} class="by-run" style={{ '--runs': props.names.length }} head={head}>
-      {props.rows.map(([name, cells]) => (
-        <tr key={name}>
-          <th scope="row">
-            {name.split(/(?<=[._])/).map((part, at) => (
-              <Fragment key={at}>
-                {part}
-                <wbr />
-              </Fragment>
-            ))}
-          </th>
-          {cells.map((cell, at) => (
-            <td key={at}>{cell}</td>
-          ))}
-        </tr>
-      ))}
-    </Table>
-  );
+function durationPoints({ rounds }: RunView): Curve['points'] {
+  return [...rounds.values()].flatMap((round) => {
+    const seconds = roundSeconds(round);
+    return seconds === null ? [] : [[round.round, seconds] as const];
+  });
 }
 
-const emphasised = (text: string): ComponentChildren => (text === '–' ? text : <b class="main-result">{text}</b>);
-
-function Results({ names, runs }: Compared): JSX.Element {
-  const views = runs.map(({ playback }) => playback.view);
-  const models = views.map(keptRounds);
-  const name = sharedName(views.map(({ kind }) => kind));
-  /** Return the result of a run's base model (0) or latest model (-1). */
-  const valueOf = (at: number, model: 0 | -1, criterion: string): number | null => {
-    const scored = models[at]!.at(model);
-    return valueIn(scored && resultOf(views[at]!, scored), criterion, views[at]!.best_by);
-  };
-  const latest = (criterion: string): string[] =>
-    views.map(({ kind }, at) => metricBy(criterion, kind).text(valueOf(at, -1, criterion)));
-  const isHalf = views.map((view, at) => models[at]!.some((scored) => isIndependent(view, scored)));
-  const isByAccuracy = views.every(({ best_by }) => best_by === DEFAULT_CRITERION);
-  const rows: readonly (readonly [string, readonly ComponentChildren[]])[] = [
-    ['status', views.map(({ status }) => status)],
-    ...(isHalf.includes(true)
-      ? [
-          [
-            'measured on',
-            isHalf.map((half) => (half ? 'half of the held-out examples' : 'all held-out examples')),
-          ] as const,
-        ]
-      : []),
-    [`latest ${name}`, latest(DEFAULT_CRITERION).map(emphasised)],
-    [
-      `${name === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange} vs. base model`,
-      views.map(({ kind, has }, at) => {
-        if (has.fit) return '–';
-        const [base, last] = [valueOf(at, 0, DEFAULT_CRITERION), valueOf(at, -1, DEFAULT_CRITERION)];
-        return base === null || last === null || !areComparable(views[at]!, 0, models[at]!.at(-1)!.round)
-          ? '–'
-          : metricOf(kind).change(last - base);
-      }),
-    ],
-    ...[...(views.some(({ best_by }) => best_by === 'loss') ? ['loss'] : []), ...criteriaOf(views)]
-      .filter((criterion) => criterion !== DEFAULT_CRITERION)
-      .map((criterion) => [`latest ${metricBy(criterion, DEFAULT_KIND).name}`, latest(criterion)] as const),
-    [isByAccuracy ? `best ${name}` : 'best model', views.map((view) => bestText(view, !isByAccuracy))],
-    ...(views.some(({ protection }) => protection !== null) ? [['privacy', views.map(privacyText)] as const] : []),
-    ['rounds completed', views.map(roundsText)],
-    [
-      'users',
-      views.map(({ users, visitors }) => (visitors ? quantity(visitors.totals.size, 'visitors') : counted(users))),
-    ],
-    ['uploaded', views.map(({ cost }) => byteSize(cost.total.bytes_up))],
-    ['downloaded', views.map(({ cost }) => byteSize(cost.total.bytes_down))],
-    [
-      'median round duration',
-      views.map((view) => {
-        const usual = usualSeconds(view.rounds.values());
-        return usual === null ? '–' : formatSeconds(usual);
-      }),
-    ],
-    [
-      'total duration',
-      views.map((view) =>
-        view.started_at === null ? '–' : duration((Date.parse(view.last_at!) - Date.parse(view.started_at)) / 1000),
-      ),
-    ],
-  ];
-  return (
-    <Card title="Results" id="results">
-      <ByRun
-        label="Results"
-        first="Result"
-        names={names}
-        rows={rows
-          .filter(([, cells]) => !views[0]!.visitors || cells.some((cell) => cell !== '–'))
-          .map(([name, cells]) => [capital(name), cells])}
-      />
-    </Card>
-  );
-}
-
-/** Return the value of `best_by` for the run's best model, and its round. */
-function bestText(view: RunView, isNamed: boolean): string {
-  const best = bestRound(view);
-  if (best === null) return '–';
-  const metric = metricBy(view.best_by, view.kind);
-  const value = metric.text(valueIn(resultOf(view, best), view.best_by, view.best_by));
-  return `${isNamed ? `${metric.name} ` : ''}${value}, ${view.has.fit ? 'last model' : roundName(best.round)}`;
-}
-
-/** One measure of each class on all held-out examples, rare classes first. A class's accuracy is its recall. */
-function ByClass({ names, runs, measure }: Compared & { measure: ClassMeasure | null }): JSX.Element | null {
-  // Preact needs the same number of hooks in each rendering, whatever the number of runs.
-  const loaded = Array.from({ length: MAX_RUNS }, (_, at) => useDetails(runs[at] ?? runs[0]!)).slice(0, runs.length);
-  // While loading, the value can be that of a run that was removed from the comparison.
-  const measured = (model: 'base' | 'updated'): (readonly MeasuredClass[])[] =>
-    loaded.map(({ value, isLoading }) => (value === null || isLoading ? [] : measuredClasses(value, model)));
-  const [base, latest] = [measured('base'), measured('updated')];
-  const leading = latest.flatMap((classes, at) => leadingClasses(classes, runs[at]!.playback.view));
-  const classes = [...new Set([...leading, ...latest.flat()].map(({ name }) => name))];
-  const [shown, more] = useFirstRows(classes, MAX_CLASSES, 'classes');
-  if (classes.length === 0) return null;
-  const title = `${measure === null ? 'Accuracy' : capital(CLASS_MEASURES[measure])} by class`;
-  const plain = measure !== null && MEASURES[measure].unit === 'plain' && metricBy(measure, DEFAULT_KIND);
-  const cell = (name: string, at: number): ComponentChildren => {
-    const [before, after] = [base, latest].map(
-      (model) => model[at]!.find((each) => each.name === name)?.[measure ?? 'recall'] ?? null,
-    ) as [number | null, number | null];
-    if (before === null || after === null) return '–';
-    const { examples } = latest[at]!.find((each) => each.name === name)!;
-    if (measure === null && examples < FEW_CLASS_EXAMPLES) return changeText(before, after, examples);
-    const gained = after - before;
-    return (
-      <>
-        {plain ? plain.text(after) : percent(after)}{' '}
-        <small data-tone={gained > 0 ? 'gain' : gained < 0 ? 'loss' : undefined}>
-          {plain ? plain.change(gained) : formatPoints(100 * gained)}
-        </small>
-      </>
-    );
+function DifferingSettings({ names, runs }: Compared): JSX.Element {
+  const settings = differences(runs.map((run) => settingsOf(runStartOf(run))));
+  // Name the base model of a run that continues another run in the comparison.
+  const modelNames = new Map<string, string>();
+  for (const [index, { playback }] of runs.entries()) {
+    for (const { round, model } of playback.view.rounds.values()) {
+      if (model !== null) modelNames.set(shortDigest(model), `${names[index]}, ${roundName(round)}`);
+    }
+  }
+  const textOf = (value: string): string => {
+    if (value === '') return NONE;
+    return modelNames.get(value) ?? value;
   };
   return (
-    <Card title={title} id="by-class">
-      <ByRun
-        label={title}
-        first="Class"
-        names={names}
-        rows={shown.map((name) => [displayName(name), runs.map((_, at) => cell(name, at))])}
-      />
-      {more}
+    <Card title="Settings that differ" id="differences">
+      {settings.length === 0 ? (
+        <p class="lead">All settings are the same.</p>
+      ) : (
+        <ByRun
+          label="Settings that differ"
+          first="Setting"
+          names={names}
+          rows={settings.map(({ name, values }) => ({ name: labelOf(name), cells: values.map(textOf) }))}
+        />
+      )}
     </Card>
   );
 }

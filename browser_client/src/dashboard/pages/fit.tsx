@@ -1,7 +1,9 @@
-/** A run that solves its model from sums: its progress until it has converged, and then its report. */
+/**
+ * The page of a fit, which is a run that solves a regression model from sums over its users' rows. It shows the
+ * progress until the model has converged, and then the report with its coefficients.
+ */
 import type { JSX } from 'preact';
 import { currentRound } from '../../runs/run_view';
-import { useDetails } from '../context';
 import { resultRef } from '../fit/paper';
 import { FitReport } from '../fit/report';
 import type { OpenRun } from '../model';
@@ -13,6 +15,7 @@ import { CurrentRound } from '../run/current_round';
 import { Quality } from '../run/quality';
 import { Rounds } from '../run/rounds';
 import { RunStatus } from '../run/status';
+import { useDetails } from '../run_objects';
 
 export function FitPage({ run }: { run: OpenRun }): JSX.Element {
   const { playback } = run;

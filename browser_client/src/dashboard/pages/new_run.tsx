@@ -1,4 +1,4 @@
-/** "New run": the three ways to begin, or the form of the chosen one. */
+/** The page "New run". It offers simulated users, visitors and sites as ways to begin, or shows the chosen form. */
 import type { JSX } from 'preact';
 import { useModel } from '../context';
 import { Heading, Link, Notice } from '../parts/elements';

@@ -1,14 +1,20 @@
-/** Try a run's model on examples from this device, and train on such examples while the run is active. */
+/**
+ * The page "Your own examples", on which a person uses a run's model with examples from this device. The model of any
+ * run can be tried, and that of an open run can also be trained.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { openRuns } from '../../gateway/api';
-import { useManifest, useModel, useTableOrigin } from '../context';
+import { useModel } from '../context';
 import type { OpenRun } from '../model';
 import { OwnImages } from '../own/images';
-import { OwnRows, OwnTexts } from '../own/sources';
+import { OwnRows } from '../own/rows';
+import { OwnTexts } from '../own/texts';
 import type { Noun } from '../own/training';
-import { OwnConsent, RunOffer, useOffer } from '../parts/consent';
+import { OwnConsent } from '../parts/consent';
 import { Heading, Link } from '../parts/elements';
+import { RunOffer, useOffer } from '../parts/offer';
+import { useManifest, useTableOrigin } from '../run_objects';
 
 /** Number of ended runs whose models the page offers, the latest ones. */
 const MAX_ENDED = 20;
@@ -17,9 +23,11 @@ export function OwnPage(): JSX.Element {
   const model = useModel();
   const open = openRuns(model.runsForTabs);
   const ended = model.runsForTabs.map(({ run }) => run).filter((run) => !open.includes(run));
-  const [chosen, setChosen] = useState((model.route.view === 'own' && model.route.first) || '');
+  const inAddress = model.route.view === 'own' ? model.route.first : undefined;
+  const [chosen, setChosen] = useState(inAddress ?? '');
   const training = open.find((run) => run === model.own.run);
-  const name = chosen || (training ?? open.at(-1) ?? ended.at(-1) ?? '');
+  const byDefault = training ?? open.at(-1) ?? ended.at(-1) ?? '';
+  const name = chosen || byDefault;
   // Stay with this run when it ends or another one starts. Otherwise a half-filled form would be lost.
   useEffect(() => setChosen(name), [name]);
   const offered = [...new Set([...ended.slice(-MAX_ENDED), ...open, name])].reverse();
@@ -57,7 +65,7 @@ export function OwnPage(): JSX.Element {
           <p class="lead">
             There is no run yet. <Link to={{ view: 'runs' }}>All runs</Link>
           </p>
-          <OwnConsent runs={[]} offer={{ state: 'no run' }} own="examples" />
+          <OwnConsent runs={[]} offer={{ state: 'no run' }} ownNoun="examples" />
         </>
       ) : (
         <OwnExamples key={name} name={name} run={model.run(name)} isOpen={open.includes(name)} />
@@ -66,6 +74,7 @@ export function OwnPage(): JSX.Element {
   );
 }
 
+/** Choose the controls by what the run's model takes: images, texts, or the values of a table's row. */
 function OwnExamples({ name, run, isOpen }: { name: string; run: OpenRun; isOpen: boolean }): JSX.Element {
   const { value: manifest, problem } = useManifest(run);
   const model = manifest?.model;
@@ -79,7 +88,7 @@ function OwnExamples({ name, run, isOpen }: { name: string; run: OpenRun; isOpen
     // The list has no terms of an ended run, which must not pass for a plain one.
     <RunOffer.Provider value={isOpen ? offer : null}>
       {content}
-      {isOpen && <OwnConsent runs={[name]} offer={offer} own={noun} />}
+      {isOpen && <OwnConsent runs={[name]} offer={offer} ownNoun={noun} />}
     </RunOffer.Provider>
   );
   if ('image_size' in model) return withPrivacy('images', <OwnImages run={run} manifest={manifest} images={model} />);

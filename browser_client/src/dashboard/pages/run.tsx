@@ -1,11 +1,13 @@
-/** One run. It first says whether the run works, what its owner has to do, and how good the model is. */
+/** The page of one run. It begins with whether the run works and how good its model is, and the details follow. */
 import type { JSX } from 'preact';
 import { areComparable, keptRounds, scoredRounds } from '../../runs/best';
 import type { ClassResults } from '../../runs/details';
 import { currentRound, roundsDone } from '../../runs/run_view';
-import { type Loadable, useDetails, useRunName, useSections } from '../context';
+import { useRunName } from '../context';
+import type { Loadable } from '../loading';
 import type { OpenRun } from '../model';
-import { Classes, Confusion } from '../parts/classes';
+import { Classes } from '../parts/classes';
+import { Confusion } from '../parts/confusion';
 import { Doubts } from '../parts/doubts';
 import { Downloads } from '../parts/downloads';
 import { ReservedCards } from '../parts/elements';
@@ -21,6 +23,8 @@ import { Rounds } from '../run/rounds';
 import { RunStatus } from '../run/status';
 import { VisitorList } from '../run/visitor_list';
 import { YourPages } from '../run/your_pages';
+import { useDetails } from '../run_objects';
+import { useSections } from '../sections';
 
 export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
@@ -29,13 +33,13 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const sections = useSections(5);
   // The results by class can change the leading figure, so wait for the first ones.
   const isSettled = details.value !== null || !details.isLoading;
-  const hasDownloads = (view.finished_at !== null || view.has.visitors) && roundsDone(view) > 0;
+  const hasDownloads = (view.finished_at !== null || view.has.shared_model) && roundsDone(view) > 0;
   return (
     <>
       <RunStatus run={run} />
       <Doubts run={run} details={details.value} />
       {isSettled ? <Quality run={run} details={details.value} /> : <div class="card quality" aria-busy="true" />}
-      {sections > 1 && view.has.visitors && <YourPages run={run} />}
+      {sections > 1 && view.has.shared_model && <YourPages run={run} />}
       {sections > 1 && isLive && hasPhotos(run) && <RunPhotos key={name} run={run} />}
       {sections > 2 && (
         <>
@@ -50,7 +54,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       {sections > 3 && (
         <>
           <Rounds run={run} />
-          {view.has.visitors && <VisitorList run={run} />}
+          {view.has.places && <VisitorList run={run} />}
           <Breakdown run={run} loaded={details} />
         </>
       )}

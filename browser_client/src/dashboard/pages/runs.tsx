@@ -1,24 +1,20 @@
-/** The runs that the gateway lists, newest first, and the recordings that the person opens from files. */
+/** The dashboard's first page, which lists the runs of the gateway and of opened recordings. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ClientLine } from '../../gateway/api';
-import { traitsOf } from '../../runs/contents';
-import { displayName } from '../../runs/details';
-import { NO_LAST_ROUND } from '../../schemas/generated/events';
-import type { RunLine } from '../../schemas/generated/gateway';
-import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { MAX_RUNS } from '../compare/by_run';
 import { useModel } from '../context';
-import { capital, counted, quantity, roundName, shortList } from '../format';
-import { metricBy, metricOf, sharedName, toneOf } from '../metric';
+import { capital, counted, quantity } from '../format';
+import { sharedName } from '../metric';
 import { isMissing, titleOf } from '../model';
-import { Bar, Card, Chip, ExternalText, FileButton, Heading, Link } from '../parts/elements';
+import { Card, Chip, ExternalText, FileButton, Heading, Link } from '../parts/elements';
+import { Invitation } from '../parts/invitation';
 import { MaskedChip } from '../parts/privacy';
-import { InvitedSites } from '../parts/sites';
+import { RunRow } from '../parts/run_row';
+import { InvitedSites } from '../parts/site_connections';
 import { Table, useFirstRows } from '../parts/tables';
 import { newRun } from '../route';
 import { Ways } from '../starting/ways';
-import { MAX_RUNS } from './compare';
-import { Invitation } from './train';
 
 /** Number of runs to show at first, the latest ones. */
 const MAX_RUNS_LISTED = 500;
@@ -71,7 +67,7 @@ export function RunsPage(): JSX.Element {
             ]}
           >
             {shown.map((line) => (
-              <Line
+              <RunRow
                 key={line.run}
                 line={line}
                 now={model.now()}
@@ -106,110 +102,6 @@ export function RunsPage(): JSX.Element {
       </p>
     </>
   );
-}
-
-function Line(props: {
-  line: RunLine;
-  now: number;
-  chosen: boolean;
-  full: boolean;
-  onToggle: () => void;
-}): JSX.Element {
-  const { line, now, chosen, full, onToggle } = props;
-  const { run, status, rounds, models, accuracy, base_accuracy: base, users, started_at: started } = line;
-  const { best_round: best, best_by, further, kind } = line;
-  const metric = metricOf(kind);
-  // A stop rule or a spent privacy budget completes a run early.
-  const isEarly = status === 'completed' && models < rounds && !line.has_visitors;
-  const isFit = line.is_fit;
-  const isOpenEnded = isFit || rounds === NO_LAST_ROUND;
-  const by = best_by === (further || DEFAULT_CRITERION) ? '' : ` ${metricBy(best_by, kind).name}`;
-  // Other sites may have measured the base model.
-  const gain = line.is_at_sites || accuracy === null || base === null || models === 0 ? null : accuracy - base;
-  return (
-    <tr>
-      <td class="wide">
-        <label>
-          <input
-            type="checkbox"
-            aria-label={`Compare ${run}`}
-            checked={chosen}
-            disabled={full && !chosen}
-            onChange={onToggle}
-          />
-        </label>
-      </td>
-      <th scope="row">
-        <Link to={{ view: 'run', run }}>{run}</Link> {line.is_protected && <MaskedChip />}
-        <small class="subject">
-          <ExternalText>{subjectOf(line)}</ExternalText>
-        </small>
-      </th>
-      <td>
-        <Status line={line} />
-      </td>
-      <td class="progress wide">
-        {!isOpenEnded && <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />}
-        <span>{isOpenEnded ? counted(models) : isEarly ? `${models}, stopped early` : `${models} / ${rounds}`}</span>
-      </td>
-      <td class="run-score">
-        {further !== '' ? (
-          <>
-            <ExternalText>{metricBy(further, kind).name}</ExternalText>{' '}
-            {metricBy(further, kind).text(line.further_value)}
-            {accuracy !== null && <small class="best">accuracy {metric.text(accuracy)}</small>}
-          </>
-        ) : (
-          <>
-            {traitsOf(kind).quantity && accuracy !== null && `${metric.name} `}
-            {metric.text(accuracy)}{' '}
-            {gain !== null && (
-              <small class="best" data-tone={toneOf(metric, gain)}>
-                from {metric.text(base)}
-              </small>
-            )}
-          </>
-        )}
-        {best !== null && best !== models && !isFit && (
-          <small class="best">
-            {by ? `chosen by${by}` : 'chosen'}: {roundName(best)}
-          </small>
-        )}
-      </td>
-      <td class="wide">
-        {line.is_at_sites
-          ? quantity(users, 'sites')
-          : line.has_visitors
-            ? `${quantity(users, 'visitors')} a round`
-            : quantity(users, 'users')}
-      </td>
-      <td class="wide" title={new Date(started).toLocaleString()}>
-        {timeAgo((now - Date.parse(started)) / 1000)}
-      </td>
-    </tr>
-  );
-}
-
-/** Say what the model of a run predicts. The text is empty if the gateway has not listed the classes. */
-export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' | 'classes' | 'class_count'>): string {
-  return traitsOf(kind).subject || shortList(classes.map(displayName), classes.length, class_count);
-}
-
-function Status({ line }: { line: RunLine }): JSX.Element {
-  const { clients } = useModel();
-  const needsDevice = line.status === 'running' && !line.has_visitors && !line.is_at_sites;
-  if (needsDevice && clients?.length === 0) return <Chip kind="awaited">waiting for a device</Chip>;
-  return <Chip kind={line.status}>{line.status}</Chip>;
-}
-
-const SECONDS_OF_UNIT = { days: 86_400, hours: 3_600, minutes: 60 };
-
-/** Name only the largest unit, so that the list does not change every second. */
-function timeAgo(seconds: number): string {
-  for (const [unit, size] of Object.entries(SECONDS_OF_UNIT)) {
-    if (seconds >= size) return `${quantity(Math.floor(seconds / size), unit)} ago`;
-  }
-  return 'just now';
 }
 
 function NoRuns(): JSX.Element {

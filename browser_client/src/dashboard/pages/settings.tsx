@@ -1,11 +1,13 @@
-/** All settings of a run, and a link to start another run with them. */
+/** The page that lists the settings of a run in groups, each with its meaning. */
 import type { JSX } from 'preact';
+import { hasForm } from '../../runs/contents';
 import { type Flat, keyOf, meaningOf, settingsOf } from '../../runs/settings_table';
-import { runStartOf, useModel, useRunName } from '../context';
-import type { OpenRun } from '../model';
-import { Card, Heading, Link } from '../parts/elements';
+import { useModel, useRunName } from '../context';
 import { Sources } from '../data/choose_data';
 import { CopyBlock } from '../embed/copy_block';
+import type { OpenRun } from '../model';
+import { Card, Heading, Link } from '../parts/elements';
+import { runStartOf } from '../run_objects';
 import { groupOf, labelOf } from '../setting_names';
 
 export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
@@ -17,7 +19,7 @@ export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
     <div class="one-column">
       <Heading title="Settings">
         <span class="actions">
-          {model.hasRole('admin') && run.playback.view.has.labels && !run.playback.view.has.fit && (
+          {model.hasRole('admin') && hasForm(run.playback.view.has) && (
             <Link to={{ view: 'new', like: name, data: '' }} class="button quiet">
               New run with these settings
             </Link>

@@ -1,4 +1,7 @@
-/** A sweep, live: its progress, a row of results for each combination of settings, and links to the finished runs. */
+/**
+ * The live page of a sweep, which simulates each combination of some settings with several seeds. An entry is one such
+ * combination, and has a run for each seed.
+ */
 import { Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { duration } from '../../runs/durations';
@@ -81,7 +84,9 @@ function Progress({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean })
 /** List the reasons why runs failed. Several runs often have the same one. */
 function Failures({ runs }: { runs: readonly SweepRun[] }): JSX.Element {
   const counts = new Map<string, number>();
-  for (const { state, problem } of runs) if (state === 'failed') counts.set(problem, (counts.get(problem) ?? 0) + 1);
+  for (const { state, problem } of runs) {
+    if (state === 'failed') counts.set(problem, (counts.get(problem) ?? 0) + 1);
+  }
   return (
     <ul class="notes" id="failures">
       {[...counts].slice(0, MAX_REASONS).map(([problem, count]) => (
@@ -102,20 +107,24 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
     ...sweep.headings.map(capital),
     { text: 'Seeds', class: 'seeds' },
   ];
-  const row = ({ name, labels, cells, runs, rounds, is_central }: SweepEntry): JSX.Element => (
-    <tr key={name}>
-      {(hasTraining ? [is_central ? 'central' : 'federated'] : labels).map((label, at) => (
-        <th scope="row" key={at}>
+  const labelsOf = ({ labels, is_central }: SweepEntry): readonly string[] => {
+    if (!hasTraining) return labels;
+    return [is_central ? 'central' : 'federated'];
+  };
+  const row = (entry: SweepEntry): JSX.Element => (
+    <tr key={entry.name}>
+      {labelsOf(entry).map((label, index) => (
+        <th scope="row" key={index}>
           <ExternalText>{label}</ExternalText>
         </th>
       ))}
-      {cells.map((cell, at) => (
-        <td key={at}>{cell.replace(' ± ', '\u00a0±\u00a0')}</td>
+      {entry.cells.map((cell, index) => (
+        <td key={index}>{cell.replace(' ± ', '\u00a0±\u00a0')}</td>
       ))}
       <td class="seeds">
-        {runs.map((run) => (
+        {entry.runs.map((run) => (
           <Fragment key={run.seed}>
-            <Seed run={run} rounds={rounds} isOver={hasEnded || sweep.is_over} />{' '}
+            <Seed run={run} rounds={entry.rounds} isOver={hasEnded || sweep.is_over} />{' '}
           </Fragment>
         ))}
       </td>
@@ -135,6 +144,7 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
   );
 }
 
+/** The state of the run with one seed, or the button that opens it once it is done. */
 function Seed({ run, rounds, isOver }: { run: SweepRun; rounds: number; isOver: boolean }): JSX.Element {
   const model = useModel();
   const [problem, setProblem] = useState('');
@@ -177,10 +187,14 @@ function Seed({ run, rounds, isOver }: { run: SweepRun; rounds: number; isOver: 
 
 /** Return the share of all rounds that are done, from 0 to 1. */
 export function shareDone({ entries }: SweepState): number {
-  let [done, all] = [0, 0];
+  let done = 0;
+  let all = 0;
   for (const { rounds, runs } of entries) {
     all += rounds * runs.length;
-    for (const { state, round } of runs) done += state === 'done' || state === 'failed' ? rounds : round;
+    for (const { state, round } of runs) {
+      const hasEnded = state === 'done' || state === 'failed';
+      done += hasEnded ? rounds : round;
+    }
   }
   return done / all;
 }

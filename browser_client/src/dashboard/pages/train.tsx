@@ -1,19 +1,22 @@
-/** Train in this tab: start and pause it, watch its current task, and see which data it sends. */
+/**
+ * The page "Take part", on which this tab becomes a training client. `participation` is that client, and is null until
+ * its code has loaded.
+ */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { GatewayError, openRuns } from '../../gateway/api';
+import { openRuns } from '../../gateway/api';
 import type { ActiveTask, ClientView } from '../../gateway/client';
-import { traitsOf } from '../../runs/contents';
-import { type Checked, integer, record, text } from '../../schemas/checks';
+import { listedContents, traitsOf } from '../../runs/contents';
 import type { Participation } from '../../tab/participation';
 import { rememberTraining } from '../../tab/settings';
 import { messageOf } from '../../training/engine';
-import { useLoaded, useModel } from '../context';
+import { useModel } from '../context';
 import { byteSize, percent, toDecimals } from '../format';
+import { useLoaded } from '../loading';
 import { Banner, Bar, Card, Chip, Figure, Heading, Link, Problem } from '../parts/elements';
 import { FoldingCard } from '../parts/folding_card';
 import { Gallery } from '../parts/gallery';
-import { QrCode } from '../parts/qr_code';
+import { Invitation } from '../parts/invitation';
 import { isTouched } from '../screen';
 
 export function TrainPage(): JSX.Element {
@@ -38,6 +41,7 @@ export function TrainPage(): JSX.Element {
   const running = participation?.view.running === true;
   const open = openRuns(model.runsForTabs);
   const isIdle = model.runList !== null && open.length === 0;
+  const withPlaces = model.runList?.filter((line) => listedContents(line).places) ?? [];
   const shown = participation?.view.shown ?? null;
   const consent = useConsent();
   return (
@@ -89,7 +93,7 @@ export function TrainPage(): JSX.Element {
             </Card>
           )}
           {consent}
-          {openRuns(model.runList?.filter((line) => line.has_visitors) ?? []).map((run) => (
+          {openRuns(withPlaces).map((run) => (
             <p key={run} class="lead">
               <Link to={{ view: 'run', run }}>{run}</Link> learns from visitors, who take part through a link of their
               own.
@@ -143,13 +147,14 @@ function HowItWorks(): JSX.Element {
 export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: boolean }): JSX.Element {
   const { view, held, isIdle } = props;
   const { progress } = held;
-  const { exhibit, tokenizer, classes, select, kind, own } = held.contents!;
+  const { exhibit, tokenizer, classes, select, kind, own: isOwn } = held.contents!;
   const share = held.stage === 'uploading' ? 1 : (progress?.share ?? 0);
   const total = view.uploads.reduce((sum, upload) => sum + upload.size, 0);
   const sent = view.uploads.reduce((sum, upload) => sum + upload.acknowledged, 0);
-  const labels = own ? [] : held.task.labels;
+  const labels = isOwn ? [] : held.task.labels;
+  const selected = select === 'all' ? 'all labelled examples' : 'the misclassified examples';
   return (
-    <Card title={own ? 'Your own examples' : `${held.task.user}, round ${held.task.round}`} id="client">
+    <Card title={isOwn ? 'Your own examples' : `${held.task.user}, round ${held.task.round}`} id="client">
       <p class="phase">{describeClient(view, isIdle)}</p>
       <Bar label="Progress of the task" share={share} />
       <dl class="figures small">
@@ -171,11 +176,9 @@ export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: b
         hasClasses={traitsOf(kind).classes}
       />
       <p class="lead">
-        {own
+        {isOwn
           ? 'The tab trains on the examples that you have added. They stay in this browser.'
-          : `Each example shows its label and the model's prediction. The tab trains on ${
-              select === 'all' ? 'all labelled examples' : 'the misclassified examples'
-            }.`}
+          : `Each example shows its label and the model's prediction. The tab trains on ${selected}.`}
       </p>
     </Card>
   );
@@ -238,54 +241,4 @@ function activityOf(task: ActiveTask | null, download: ClientView['download']): 
   const misclassified = `${mismatched_images} of ${images_seen} ${exhibit.type}`;
   if (select === 'all') return `Training on all examples. The model misclassified ${misclassified}.`;
   return `Training on the ${misclassified} that the model misclassified.`;
-}
-
-const invitation = record({ url: text(), hours: integer(1), clients: integer(1) });
-
-/** Invite other devices with a QR code, which contains a temporary training token. */
-export function Invitation(): JSX.Element {
-  const model = useModel();
-  const [created, setCreated] = useState<Checked<typeof invitation> | null>(null);
-  const [problem, setProblem] = useState('');
-  const invite = async (): Promise<void> => {
-    setProblem('');
-    try {
-      setCreated(
-        await model.callGateway((api) =>
-          api.post('invitations', { address: location.origin + location.pathname }, invitation),
-        ),
-      );
-    } catch (error) {
-      if (!(error instanceof GatewayError)) throw error;
-      setProblem(error.message);
-    }
-  };
-  return (
-    <>
-      {created === null ? (
-        <>
-          <p class="lead">
-            Let phones or other people train. Anyone with the link can watch all runs, and download the examples of the
-            simulated users.
-          </p>
-          <button type="button" class="quiet" onClick={() => void invite()}>
-            Show a QR code
-          </button>
-        </>
-      ) : (
-        <>
-          <QrCode text={created.url} />
-          <p class="lead">
-            For up to {created.clients} devices, valid for {created.hours} hours.{' '}
-            <a href={created.url}>Open the link</a>
-          </p>
-          <p class="caution">
-            Share it only with people you trust: one device can ruin a model. For strangers, start runs with “Clip to
-            median” at 1.5, or with a robust strategy.
-          </p>
-        </>
-      )}
-      <Problem>{problem}</Problem>
-    </>
-  );
 }

@@ -1,4 +1,4 @@
-/** The value of a metric, and its distance from that of another model. */
+/** A figure with the value of a metric, and its difference from that of another model: "74.2% +3.1". */
 import type { JSX } from 'preact';
 import { type Metric, shownChange, toneOf } from '../metric';
 import { Figure } from './elements';
@@ -7,6 +7,7 @@ interface Props {
   readonly metric: Metric;
   readonly label: string;
   readonly value: number | null | undefined;
+  /** The value of the other model. */
   readonly before: number | null | undefined;
   /** The name of the other model, unless the text around the figure has it. */
   readonly against?: string | undefined;

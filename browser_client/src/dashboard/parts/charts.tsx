@@ -1,17 +1,8 @@
-/**
- * Line charts over rounds, steps or time, and those of a run's models. Screen readers get the data as a table, which
- * has at most 200 rows.
- */
+/** Draws line charts over rounds, steps or time, with uPlot. Screen readers get the same data as a table. */
 import type { JSX } from 'preact';
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
-import { roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
-import { duration, formatSeconds } from '../../runs/durations';
-import { DEFAULT_KIND } from '../../schemas/generated/constants';
-import { DEFAULT_CRITERION } from '../../schemas/generated/results';
-import { capital } from '../format';
-import { criteriaOf, measuredOn, metricBy, reportedCriteria, thingsOf } from '../metric';
-import { Choice } from './elements';
+import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
+import { DAY, duration, formatSeconds, HOUR, MINUTE } from '../../runs/durations';
+import { NONE } from '../format';
 import { Head } from './tables';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
@@ -26,7 +17,6 @@ export interface Curve {
 
 /** Distances between the ticks of an axis: of whole numbers, and of seconds, which may be years of virtual time. */
 const STEPS = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000];
-const [MINUTE, HOUR, DAY] = [60, 3_600, 86_400];
 const TIME_STEPS = [
   ...[0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 30],
   ...[1, 2, 5, 10, 20, 30].map((minutes) => minutes * MINUTE),
@@ -40,6 +30,13 @@ const TIME_TICK_SPACE = 75;
 /** Width of the y axis, and of a character of its values, in pixels. Longer values make the axis wider. */
 const Y_AXIS_WIDTH = 52;
 const CHARACTER_WIDTH = 7;
+/** Width of a chart whose container has none yet, in pixels. */
+const FALLBACK_WIDTH = 300;
+/** The most rows of the table for screen readers, because browsers draw long tables slowly. */
+const MAX_TABLE_ROWS = 200;
+/** The room above and below the curves, as a share of their range. The smallest margin gives a flat curve a range. */
+const MARGIN_SHARE = 0.1;
+const SMALLEST_MARGIN = 0.005;
 
 interface Props {
   readonly title: string;
@@ -103,11 +100,11 @@ function Plot(props: Props): JSX.Element {
           <caption>{title}</caption>
           <Head columns={[xLabel, ...curves.map(({ name }) => name)]} />
           <tbody>
-            {data[0]!.slice(0, 200).map((x, at) => (
+            {data[0]!.slice(0, MAX_TABLE_ROWS).map((x, index) => (
               <tr key={x}>
-                <th scope="row">{xLabel === 'time' ? formatSeconds(x!) : x}</th>
-                {data.slice(1).map((column, index) => (
-                  <td key={index}>{column[at] === null || column[at] === undefined ? '' : format(column[at])}</td>
+                <th scope="row">{xText(xLabel, x)}</th>
+                {data.slice(1).map((column, curve) => (
+                  <td key={curve}>{yText(format, column[index])}</td>
                 ))}
               </tr>
             ))}
@@ -117,6 +114,19 @@ function Plot(props: Props): JSX.Element {
     </figure>
   );
 }
+
+function xText(xLabel: string, x: number | null | undefined): string {
+  if (x === null || x === undefined) return NONE;
+  return xLabel === 'time' ? formatSeconds(x) : String(x);
+}
+
+function yText(format: Props['format'], y: number | null | undefined): string {
+  return y === null || y === undefined ? '' : format(y);
+}
+
+/** Blank each label that equals the one before it, as those of close ticks do after rounding. */
+const withoutRepeats = (labels: readonly string[]): string[] =>
+  labels.map((label, index) => (label === labels[index - 1] ? '' : label));
 
 /**
  * Return a column of all x values, and a column for each curve with null where it has no point. With `end`, the x
@@ -144,7 +154,7 @@ function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
     ticks: { show: false },
   };
   return {
-    width: element.clientWidth || 300,
+    width: element.clientWidth || FALLBACK_WIDTH,
     height,
     ms: 1,
     cursor: { points: { size: 8 }, drag: { x: false, y: false } },
@@ -163,8 +173,7 @@ function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
       {
         ...axis,
         ...(hasSeconds ? { incrs: TIME_STEPS } : {}),
-        values: (_, splits) =>
-          splits.map(hasSeconds ? tickTime : format).map((text, at, all) => (text === all[at - 1] ? '' : text)),
+        values: (_, splits) => withoutRepeats(splits.map(hasSeconds ? tickTime : format)),
         size: (_, values) =>
           Math.max(Y_AXIS_WIDTH, ...(values ?? []).map((text) => CHARACTER_WIDTH * String(text).length)),
       },
@@ -172,7 +181,7 @@ function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
     series: [
       {
         label: xLabel,
-        value: (_, x) => (x === null || x === undefined ? '–' : xLabel === 'time' ? formatSeconds(x) : String(x)),
+        value: (_, x) => xText(xLabel, x),
       },
       ...curves.map(({ name, colour: named, dashed }) => ({
         label: name,
@@ -181,7 +190,7 @@ function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
         ...(dashed === true ? { dash: [5, 5] } : {}),
         spanGaps: true,
         points: { show: dashed !== true, size: 5, fill: colour(named) },
-        value: (_: uPlot, y: number | null) => (y === null || y === undefined ? '' : format(y)),
+        value: (_: uPlot, y: number | null) => yText(format, y),
       })),
     ],
   };
@@ -199,83 +208,10 @@ function showLatest(chart: uPlot): void {
   if (curve.length > 0) chart.setLegend({ idx: curve.length - 1 }, false);
 }
 
-/**
- * Return the range of the y axis: from the lowest to the highest value, with a margin of at least 0.005 on both sides.
- * It begins below 0 only for a negative value.
- */
+/** Return the range of the y axis, with a margin on both sides. It begins below 0 only for a negative value. */
 function yRange(low: number | null, high: number | null): [number, number] {
   if (low === null || high === null) return [0, 1];
-  const margin = Math.max(0.1 * (high - low), 0.005);
-  return [Math.max(low < 0 ? -Infinity : 0, low - margin), high + margin];
-}
-
-/** Number of rounds by which the x axis of a run grows at a time. */
-const AXIS_GROWTH = 10;
-
-/** Return the end of a run's x axis. It grows with the completed rounds, up to all rounds of the run. */
-export const lastRoundOfAxis = (done: number, needed: number): number =>
-  Math.max(1, Math.min(needed, AXIS_GROWTH * (Math.floor(done / AXIS_GROWTH) + 1)));
-
-/** The curve of a chosen criterion, by round or by time. `baseName` names the model of round 0. */
-export function Curves({ view, baseName }: { view: RunView; baseName: string }): JSX.Element {
-  const [axis, setAxis] = useState<XAxis>('round');
-  const [criterion, choice] = useCriterion([view], [...new Set([...criteriaOf([view]), ...reportedCriteria(view)])]);
-  const metric = metricBy(criterion, view.kind);
-  // Nobody knows how many rounds visitors will fill.
-  const end =
-    axis === 'round' && !view.has.visitors ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
-  const things = thingsOf(view.kind);
-  const points = modelCurve(view, axis, criterion);
-  const own = criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [];
-  // Repeat the base model's value at every point, so that the legend always shows it beside the latest model.
-  const all = [...new Set([0, ...points.map(([x]) => x), end ?? 0])];
-  const base = points[0]?.[0] === 0 ? all.map((x) => [x, points[0]![1]] as const) : [];
-  return (
-    <div id="curves">
-      <div class="tools">
-        {choice ?? capital(metric.name)}
-        <AxisChoice axis={axis} onChoose={setAxis} />
-      </div>
-      <LineChart
-        title={`${capital(metric.name)}${own.length > 0 ? '' : measuredOn(criterion, `held-out ${things}`)} by ${axis}`}
-        xLabel={axis}
-        end={end}
-        format={metric.text}
-        curves={[
-          { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour: 'accent', points },
-          { name: baseName.replace(/^the /, ''), colour: 'soft', points: base, dashed: true },
-          ...(own.length > 0 ? [{ name: `own ${things}`, colour: 'good', points: own }] : []),
-        ]}
-      />
-    </div>
-  );
-}
-
-/**
- * Return the criterion of curves, and the list to choose it from if there are several. At first it is the `best_by`
- * that the runs share. By default the loss is no choice, because it has its own chart.
- */
-export function useCriterion(
-  views: readonly RunView[],
-  criteria = criteriaOf(views),
-): readonly [string, JSX.Element | null] {
-  const [chosen, setChosen] = useState('');
-  const isShared = (each: string): boolean => views.every(({ best_by }) => best_by === each);
-  const criterion = criteria.includes(chosen) ? chosen : (criteria.find(isShared) ?? criteria[0] ?? 'loss');
-  const list = (
-    <select aria-label="Metric" value={criterion} onChange={(event) => setChosen(event.currentTarget.value)}>
-      {criteria.map((each) => (
-        <option key={each} value={each}>
-          {capital(metricBy(each, views.length === 1 ? views[0]!.kind : DEFAULT_KIND).name)}
-        </option>
-      ))}
-    </select>
-  );
-  return [criterion, criteria.length > 1 ? list : null];
-}
-
-/** Choose the x axis of curves. */
-export function AxisChoice({ axis, onChoose }: { axis: XAxis; onChoose: (axis: XAxis) => void }): JSX.Element {
-  const options = { round: 'By round', time: 'By time' };
-  return <Choice label="Horizontal axis" options={options} chosen={axis} onChoose={onChoose} />;
+  const margin = Math.max(MARGIN_SHARE * (high - low), SMALLEST_MARGIN);
+  const floor = low < 0 ? -Infinity : 0;
+  return [Math.max(floor, low - margin), high + margin];
 }

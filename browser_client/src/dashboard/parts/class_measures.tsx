@@ -3,12 +3,13 @@ import type { ComponentChildren, JSX } from 'preact';
 import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../runs/class_measures';
 import { CLASS_MEASURE_KEYS } from '../../runs/criterion';
 import { displayName } from '../../runs/details';
-import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
+import type { RunView } from '../../runs/run_view';
 import { NO_LAST_ROUND } from '../../schemas/generated/events';
-import { useDetails } from '../context';
+import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { capital, counted, quantity, toDecimals } from '../format';
 import { metricBy, thingsOf } from '../metric';
 import type { OpenRun } from '../model';
+import { useDetails } from '../run_objects';
 import { Chip, ExternalText } from './elements';
 import { Table, useFirstRows } from './tables';
 
@@ -26,11 +27,7 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
   const others = classes.length > MAX_CLASSES ? [...classes].sort((a, b) => b.examples - a.examples) : classes;
   const [shown, more] = useFirstRows([...new Set([...leading, ...others])], MAX_CLASSES, 'classes');
   if (details === null) {
-    const why =
-      view.rounds_planned === NO_LAST_ROUND
-        ? 'A run without a last round keeps these only for its latest rounds.'
-        : problem;
-    return <p class="lead">{isLoading ? 'Loading …' : why || 'The recording has no results by class.'}</p>;
+    return <p class="lead">{isLoading ? 'Loading …' : whyMissing(view, problem)}</p>;
   }
   const things = thingsOf(view.kind);
   const means = meansOf(classes);
@@ -54,14 +51,15 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
         head={['Class', ...measures.map((measure) => capital(CLASS_MEASURES[measure])), capital(things)]}
       >
         {row(-1, 'Mean', total, means)}
-        {shown.map((each) =>
+        {shown.map((measured) =>
           row(
-            each.index,
+            measured.index,
             <>
-              <ExternalText>{displayName(each.name)}</ExternalText> {rare.has(each) && <Chip kind="rare">rare</Chip>}
+              <ExternalText>{displayName(measured.name)}</ExternalText>{' '}
+              {rare.has(measured) && <Chip kind="rare">rare</Chip>}
             </>,
-            each.examples,
-            each,
+            measured.examples,
+            measured,
           ),
         )}
       </Table>
@@ -78,4 +76,11 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
       </p>
     </div>
   );
+}
+
+function whyMissing(view: RunView, problem: string): string {
+  if (view.rounds_planned === NO_LAST_ROUND) {
+    return 'A run without a last round keeps these only for its latest rounds.';
+  }
+  return problem || 'The recording has no results by class.';
 }

@@ -1,49 +1,43 @@
-/** Shows what leaves the device in the runs on offer, and lets the person set demands. Reports do not load it. */
-import { createContext, type JSX } from 'preact';
+/**
+ * The card "What leaves this device", which a person reads before this tab trains.
+ *
+ * It explains the offer of each run (offer.ts) in the sentences of privacy/wording.ts. Below them, the person can
+ * demand protection (demands.tsx). Reports cannot train, so they do not load this module.
+ */
+import type { JSX } from 'preact';
 import { openRuns } from '../../gateway/api';
-import { type Offer, offerOf } from '../../privacy/offer';
-import { type Policy, type Terms, whyRefused, whyTooWeak, withChangedKeys } from '../../privacy/policy';
+import type { Offer } from '../../privacy/offer';
 import { explain } from '../../privacy/wording';
-import { useLoaded, useModel } from '../context';
+import { useModel } from '../context';
+import { nounFor } from '../format';
+import { Model } from '../model';
+import { Demands, Obstacle } from './demands';
 import { Card } from './elements';
 import { FoldingCard } from './folding_card';
+import { PLAIN_OFFER, useOffer } from './offer';
 
 const TITLE = 'What leaves this device';
-const PLAIN: Offer = { state: 'open', terms: null };
 
-/** The offer that the page for own examples shows. */
-export const RunOffer = createContext<Offer | null>(null);
-
-/** Return what a run offers, or null while its statements are being verified. */
-export function useOffer(run: string): Offer | null {
-  const helpers = useModel().runList?.find((line) => line.run === run)?.helpers;
-  const { value, problem } = useLoaded(helpers ? JSON.stringify([run, helpers]) : null, async () =>
-    offerOf({ run, helpers: helpers! }, (await import('../../privacy/statements')).verified),
-  );
-  if (helpers === null) return PLAIN;
-  return problem === '' ? value : { state: 'invalid', reason: `its terms cannot be checked (${problem})` };
-}
-
-/** Return why the tab does not train under these terms, or null. `own` is true for the person's own examples. */
-export const obstacleOf = (terms: Terms | null, policy: Policy, own: boolean): string | null =>
-  whyRefused(terms, policy) ?? (own && terms !== null ? whyTooWeak(terms) : null);
-
-/** Explain all open runs, because the tab gets tasks from each. Plain runs on the server's examples share one text. */
+/** The card for the page "Take part". It explains all open runs, because the tab gets tasks from each of them. */
 export function OpenRunsConsent(): JSX.Element {
-  const { runList, runsForTabs, own } = useModel();
-  const open = openRuns(runsForTabs);
-  const plain = open.filter((run) => run !== own.run && runList!.find((line) => line.run === run)!.helpers === null);
+  const model = useModel();
+  const open = openRuns(model.runsForTabs);
+  const isIdle = model.runList !== null && open.length === 0;
+  const alike = open.filter((run) => isPlainOnServerExamples(model, run));
+  const others = open.filter((run) => !alike.includes(run));
   return (
     <FoldingCard title={TITLE} id="privacy">
-      {runList !== null && open.length === 0 && <Explanation runs={[]} offer={{ state: 'no run' }} own={null} />}
-      {plain.length > 0 && <Explanation runs={plain} offer={PLAIN} own={null} />}
-      {open.map((run) => !plain.includes(run) && <RunExplanation key={run} run={run} />)}
+      {isIdle && <Explanation runs={[]} offer={{ state: 'no run' }} ownNoun={null} />}
+      {alike.length > 0 && <Explanation runs={alike} offer={PLAIN_OFFER} ownNoun={null} />}
+      {others.map((run) => (
+        <RunExplanation key={run} run={run} />
+      ))}
       <Demands />
     </FoldingCard>
   );
 }
 
-/** Explain the one run for which the person adds examples. `own` names them. */
+/** The card for the one run to which the person adds own examples. */
 export function OwnConsent(props: ExplanationProps): JSX.Element {
   return (
     <Card title={TITLE} id="privacy">
@@ -53,24 +47,37 @@ export function OwnConsent(props: ExplanationProps): JSX.Element {
   );
 }
 
+/** Return whether a run has no masks and gets none of the person's examples. All such runs share one text. */
+function isPlainOnServerExamples(model: Model, run: string): boolean {
+  if (run === model.own.run) return false;
+  const { helpers } = model.runList!.find((line) => line.run === run)!;
+  return helpers === null;
+}
+
 function RunExplanation({ run }: { run: string }): JSX.Element {
-  return <Explanation runs={[run]} offer={useOffer(run)} own={useModel().own.run === run ? 'examples' : null} />;
+  const offer = useOffer(run);
+  const getsOwnExamples = useModel().own.run === run;
+  return <Explanation runs={[run]} offer={offer} ownNoun={getsOwnExamples ? 'examples' : null} />;
 }
 
 interface ExplanationProps {
+  /** The runs that make this offer. */
   readonly runs: readonly string[];
+  /** Null while the offer is being verified. */
   readonly offer: Offer | null;
-  readonly own: string | null;
+  /** The word for the person's examples, such as "images". Null if the tab trains only on the server's examples. */
+  readonly ownNoun: string | null;
 }
 
-function Explanation({ runs, offer, own }: ExplanationProps): JSX.Element {
+function Explanation({ runs, offer, ownNoun }: ExplanationProps): JSX.Element {
   const { policy } = useModel().tab!.demands;
   if (offer === null) return <p class="lead">Checking the terms of run {runs[0]} …</p>;
-  const { summary, helpers, sent, unprotected } = explain(offer, policy, own);
+  const { summary, helpers, sent, unprotected } = explain(offer, policy, ownNoun);
+  const heading = `${nounFor(runs.length, 'Runs')} ${runs.join(', ')}`;
   return (
     <div class="terms">
-      {runs.length > 0 && <h3>{`${runs.length === 1 ? 'Run' : 'Runs'} ${runs.join(', ')}`}</h3>}
-      {offer.state === 'open' && <Obstacle terms={offer.terms} isOwn={own !== null} />}
+      {runs.length > 0 && <h3>{heading}</h3>}
+      {offer.state === 'open' && <Obstacle terms={offer.terms} isOwn={ownNoun !== null} />}
       {summary.map((paragraph) => (
         <p key={paragraph}>{paragraph}</p>
       ))}
@@ -83,14 +90,15 @@ function Explanation({ runs, offer, own }: ExplanationProps): JSX.Element {
           ))}
         </ul>
       )}
-      <Folded title="What the tab sends" items={sent} />
-      <Folded title="What is not protected" items={unprotected} />
+      <FoldedList title="What the tab sends" items={sent} />
+      <FoldedList title="What is not protected" items={unprotected} />
     </div>
   );
 }
 
-const Folded = ({ title, items }: { title: string; items: readonly string[] }): JSX.Element | null =>
-  items.length === 0 ? null : (
+function FoldedList({ title, items }: { title: string; items: readonly string[] }): JSX.Element | null {
+  if (items.length === 0) return null;
+  return (
     <details>
       <summary>{title}</summary>
       <ul>
@@ -99,67 +107,5 @@ const Folded = ({ title, items }: { title: string; items: readonly string[] }): 
         ))}
       </ul>
     </details>
-  );
-
-const unfoldCard = (element: Element | null): void => element?.closest('details')?.setAttribute('open', '');
-
-/** Show why the tab does not train for a run. If a helper's key has changed, ask whether to trust the new one. */
-export function Obstacle({ terms, isOwn }: { terms: Terms | null; isOwn: boolean }): JSX.Element | null {
-  const { demands } = useModel().tab!;
-  const { policy } = demands;
-  const reason = obstacleOf(terms, policy, isOwn);
-  if (reason === null) return null;
-  const isOnlyOwn = whyRefused(terms, policy) === null;
-  // Do not ask if the tab would refuse the run with any answer.
-  const isAsked = terms !== null && whyRefused(terms, { ...policy, known: new Map() }) === null;
-  return (
-    <div class="banner" data-kind="problem" ref={unfoldCard}>
-      <p role="alert">
-        The tab does not {isOnlyOwn ? 'use your examples' : 'train'} here, because {reason}.
-      </p>
-      {isAsked &&
-        withChangedKeys(terms, policy.known).map(({ name, key }) => (
-          <div key={name}>
-            <p>
-              The key of {name} was <code>{policy.known.get(name)}</code> and is now <code>{key}</code>. Somebody else
-              may be using this name. Have the people who run {name} confirmed the new key to you?
-            </p>
-            <button type="button" class="quiet" onClick={() => demands.trust(name, key)}>
-              Yes, trust the new key of {name}
-            </button>
-          </div>
-        ))}
-    </div>
-  );
-}
-
-export function Demands(): JSX.Element {
-  const { demands } = useModel().tab!;
-  const { requiresProtection, pins } = demands.policy;
-  const removePins = (): void => {
-    // Otherwise a reload would pin the helpers again.
-    history.replaceState(null, '', location.hash.split('?')[0]);
-    demands.removePins();
-  };
-  return (
-    <div class="demands">
-      <label>
-        <input
-          type="checkbox"
-          checked={requiresProtection || pins.size > 0}
-          disabled={pins.size > 0}
-          onChange={(event) => demands.requireProtection(event.currentTarget.checked)}
-        />{' '}
-        Only take part in protected runs
-      </label>
-      {pins.size > 0 && (
-        <p class="lead">
-          A link has pinned helpers, which every run must have: {[...pins.keys()].join(', ')}.{' '}
-          <button type="button" class="mini" onClick={removePins}>
-            Remove the pins
-          </button>
-        </p>
-      )}
-    </div>
   );
 }

@@ -1,39 +1,60 @@
-/** Warnings before a run's figures. Mirrors agents/core/views/doubts.py. */
+/**
+ * Warns above a run's figures if they may mean little: the model is no better than a guess, the checks of the data have
+ * found something, or a site has doubts about its data. Mirrors agents/core/views/doubts.py.
+ */
 import type { JSX } from 'preact';
 import { keptRounds, type ScoredRound } from '../../runs/best';
-import { measuredClasses, sum } from '../../runs/class_measures';
+import { measuredClasses } from '../../runs/class_measures';
 import type { ClassResults } from '../../runs/details';
+import type { RunView } from '../../runs/run_view';
 import { doubtsOfUsers } from '../../runs/site_answers';
+import { sum } from '../../runs/statistics';
 import { BETTER_RECALL, GUESSED_AUC, USEFUL_AUC } from '../../schemas/generated/results';
-import { runStartOf } from '../context';
 import { percent } from '../format';
 import type { OpenRun } from '../model';
+import { runStartOf } from '../run_objects';
 import { Warning } from './elements';
 
 export function Doubts({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element[] {
   const { view } = run.playback;
-  const last = keptRounds(view).at(-1);
-  // Judge a fit by its probabilities. That of a rare outcome is useful although it never exceeds one half.
-  const isUsefulFit = (last?.score.auc ?? 0) > GUESSED_AUC;
-  const isJudged = view.has.fit ? view.status === 'completed' && !isUsefulFit : view.finished_at !== null;
-  const guess = isJudged && last?.round ? unbeatenGuess(last.score, details) : '';
-  const first = guess === '' ? [] : [`the model of round ${last!.round} is no better than always guessing ${guess}`];
   const findings = runStartOf(run)?.findings ?? [];
   const ofSites = doubtsOfUsers(view.real_users.values());
-  return [...first, ...findings, ...ofSites].map((text) => <Warning key={text} text={text} />);
+  return [...doubtsOfModel(view, details), ...findings, ...ofSites].map((text) => <Warning key={text} text={text} />);
 }
 
+/** Return a sentence if the run has ended with a model that is no better than a guess. */
+function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
+  const last = keptRounds(view).at(-1);
+  const hasResult = view.has.interim_models ? view.finished_at !== null : view.status === 'completed';
+  if (!hasResult || last === undefined || last.round === 0) return [];
+  // Judge coefficients by their probabilities. That of a rare outcome is useful although it never exceeds one half.
+  if (view.has.coefficients && (last.score.auc ?? 0) > GUESSED_AUC) return [];
+  const guess = unbeatenGuess(last.score, details);
+  return guess === '' ? [] : [`the model of round ${last.round} is no better than always guessing ${guess}`];
+}
+
+/** Describe the constant answer that does as well as the model. Returns an empty text if the model beats it. */
 export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null): string {
-  if (score.mean_absolute_error !== null) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
+  const estimatesQuantity = score.mean_absolute_error !== null;
+  // For a quantity, `accuracy` holds R².
+  if (estimatesQuantity) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
   const classes = details === null ? [] : measuredClasses(details, 'updated');
+  if (classes.length < 2) return '';
+
   const sizes = classes.map(({ examples }) => examples);
+  const total = sum(sizes);
   const correct = sum(classes.map(({ index }) => details!.updated.confusion[index]![index] ?? 0));
+  const correctByGuess = Math.max(...sizes);
+  const standardDeviation = Math.sqrt(correctByGuess * (1 - correctByGuess / total));
+  if (correct > correctByGuess + standardDeviation) return '';
+  // The recalls of a constant answer add up to 1. A model with clearly more finds rare classes.
   const recalls = sum(classes.map(({ recall }) => recall!));
-  const most = Math.max(...sizes);
-  const luck = Math.sqrt(most * (1 - most / sum(sizes)));
-  if (classes.length < 2 || correct > most + luck || recalls > BETTER_RECALL) return '';
-  const [own, guessed] = [correct, most].map((count) => percent(count / sum(sizes), 1));
-  const lead = correct > most ? ', which is within chance' : '';
-  const ranks = `; only its probabilities are better (AUC ${score.auc?.toFixed(3)})`;
-  return `the most frequent class: accuracy ${own} against ${guessed}${lead}${(score.auc ?? 0) >= USEFUL_AUC ? ranks : ''}`;
+  if (recalls > BETTER_RECALL) return '';
+
+  const accuracyOf = (count: number): string => percent(count / total, 1);
+  let text = `the most frequent class: accuracy ${accuracyOf(correct)} against ${accuracyOf(correctByGuess)}`;
+  if (correct > correctByGuess) text += ', which is within chance';
+  const auc = score.auc ?? 0;
+  if (auc >= USEFUL_AUC) text += `; only its probabilities are better (AUC ${auc.toFixed(3)})`;
+  return text;
 }

@@ -1,24 +1,31 @@
-/** The files of a run: its model, its table of rounds and its report. */
+/** The buttons that download the files of a run: its model, its table of rounds and its report. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { bestRound } from '../../runs/best';
+import { hasBestRound } from '../../runs/contents';
 import { roundsDone } from '../../runs/run_view';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
 import { asSentence, roundName } from '../format';
 import type { OpenRun } from '../model';
 import { saveFile } from '../save_file';
+import { wordingOf } from '../wording';
 import { Card, Problem } from './elements';
 import { hasPhotos } from './photos';
 
-/** Return what may be downloaded, the function that saves a file, and the state of that. */
+/**
+ * Return which round's model to offer, what the token may download, and `save`. `busy` is the path of the file that is
+ * being saved, or empty.
+ */
 function useDownloads(run: OpenRun) {
   const model = useModel();
   const { view } = run.playback;
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
-  const best = view.has.fit ? null : bestRound({ ...view, base: null });
+  // Without its score, the base model does not compete.
+  const best = hasBestRound(view.has) ? bestRound({ ...view, base: null }) : null;
   const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
+  // A recording has no gateway, and a token for one run gets no files from it.
   const isServed = run.feed !== null && model.me?.run === null;
   const mayTrain = isServed && model.hasRole('train');
   const save = async (path: string): Promise<void> => {
@@ -59,9 +66,9 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       {label}
     </button>
   );
-  const format = view.has.classes || view.has.quantity ? ' (ONNX)' : '';
-  const modelLabel = view.has.fit ? 'Model (ONNX)' : `Model of round ${round}${format}`;
-  const exported = view.has.fit ? 'model and its coefficients' : `${best ? 'chosen' : 'last'} trained model`;
+  const wording = wordingOf(view.has);
+  const isOnnx = view.has.classes || view.has.quantity;
+  const modelLabel = wording.modelFile(round, isOnnx);
   const buttons = (
     <div class="tools">
       {mayTrain && button(modelLabel, `rounds/${round}/model.zip`)}
@@ -76,7 +83,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       <Problem>{problem}</Problem>
       <p class="lead">
         <code>{`fedbus model export ${view.run} --round ${round} -o model`}</code> writes the{' '}
-        {view.visitors ? 'model that pages get' : exported}.{' '}
+        {wording.exported(best !== null)}.{' '}
         {!isServed && !run.table && (
           <>
             <code>fedbus report {view.run}</code> writes a report, which offers the table.{' '}

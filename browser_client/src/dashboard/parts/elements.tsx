@@ -5,6 +5,7 @@ import { counted } from '../format';
 import { titleOf } from '../model';
 import { hrefOf, newRun, type Route } from '../route';
 
+/** A short label with a background. The style sheet chooses its colour by `kind`. */
 export const Chip = ({ kind, children }: { kind: string; children: ComponentChildren }): JSX.Element => (
   <span class="chip" data-kind={kind}>
     {children}
@@ -119,9 +120,10 @@ function viewsAbove(route: Route, run: string): readonly (readonly [string, Rout
   if (['runs', 'sweep', 'train', 'unknown'].includes(route.view)) return [];
   const above: (readonly [string, Route])[] = [['Runs', { view: 'runs' }]];
   if (route.view === 'new' && (route.way || route.like || route.data)) above.push(['New run', newRun()]);
-  if (run !== '' && route.view !== 'run') above.push([titleOf(run), { view: 'run', run }]);
-  if (run !== '' && 'user' in route) above.push([`Round ${route.round}`, { view: 'round', run, round: route.round }]);
-  if (run !== '' && route.view === 'audit') above.push([route.user, { ...route, view: 'user' }]);
+  if (run === '') return above;
+  if (route.view !== 'run') above.push([titleOf(run), { view: 'run', run }]);
+  if ('user' in route) above.push([`Round ${route.round}`, { view: 'round', run, round: route.round }]);
+  if (route.view === 'audit') above.push([route.user, { ...route, view: 'user' }]);
   return above;
 }
 

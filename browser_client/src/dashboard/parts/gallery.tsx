@@ -1,15 +1,17 @@
 /** A gallery of a user's examples, each with its label and the model's prediction. */
 import type { ComponentChildren, JSX } from 'preact';
-import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
 import type { Ref } from '../../schemas/generated/protocol';
 import { wordFor } from '../../schemas/tokens';
 import { parseTokenizer } from '../../texts/tokenizer';
 import type { Exhibit } from '../../training/kind';
-import { imageAt, type Images } from '../../training/safetensors';
-import { useLoaded, useModel, useTableOrigin } from '../context';
+import { useModel } from '../context';
 import { counted } from '../format';
+import { useLoaded } from '../loading';
+import { useTableOrigin } from '../run_objects';
 import { shownColumns, type TableOrigin, UNKNOWN_ORIGIN } from '../units';
 import { ExternalText } from './elements';
+import { ImageCanvas } from './image_canvas';
 import { Head } from './tables';
 
 /** Examples shown at first. On a phone, more of them would push the rest of the view out of sight. */
@@ -26,6 +28,7 @@ const MAX_COLUMNS = 30;
 interface Props {
   /** The run's name in dashboard URLs. */
   readonly run: string;
+  /** The examples in a form for display: images, rows, texts or token ids. */
   readonly exhibit: Exhibit;
   /** The model's `tokenizer.json`, if it has one. */
   readonly tokenizer: Ref | null;
@@ -37,7 +40,7 @@ interface Props {
   /** False if the labels are quantities. An estimate is then neither right nor wrong. */
   readonly hasClasses: boolean;
   /** Render more content for the example at an index. */
-  readonly children?: (at: number) => ComponentChildren;
+  readonly children?: (index: number) => ComponentChildren;
 }
 
 /** An example with the names of its label and of the predicted class. Null stands for an unknown one. */
@@ -62,8 +65,8 @@ export function Gallery(props: Props): JSX.Element {
     index === null ? null : classNameOf(classes, index, exhibit.type);
   const shown = labels.slice(0, all ? labels.length : first).map((label, index): Shown => {
     const prediction = predictions?.[index] ?? null;
-    const isKnown = hasClasses && label !== null && prediction !== null;
-    const match = !isKnown ? 'unknown' : label === prediction ? 'yes' : 'no';
+    let match: Shown['match'] = 'unknown';
+    if (hasClasses && label !== null && prediction !== null) match = label === prediction ? 'yes' : 'no';
     return {
       index,
       label: name(label),
@@ -197,22 +200,4 @@ function useReadable(run: string, tokenizer: Ref | null, exhibit: Exhibit): Read
     const describe = (ids: readonly number[]): string => `a text of ${counted(ids.length)} tokens`;
     return { type: 'texts', texts: exhibit.tokens.map(toText?.of ?? describe) };
   }, [exhibit, toText]);
-}
-
-/** Draw one image on a canvas of the same size, which the style sheet scales. */
-export function ImageCanvas({ images, index, label }: { images: Images; index: number; label: string }): JSX.Element {
-  const canvas = useRef<HTMLCanvasElement>(null);
-  const { width, height, channels } = images;
-  useEffect(() => {
-    const bitmap = new ImageData(width, height);
-    const pixels = imageAt(images, index);
-    for (let pixel = 0; pixel < width * height; pixel++) {
-      for (let channel = 0; channel < 3; channel++) {
-        bitmap.data[4 * pixel + channel] = pixels[pixel * channels + Math.min(channel, channels - 1)]!;
-      }
-      bitmap.data[4 * pixel + 3] = 255;
-    }
-    canvas.current!.getContext('2d')!.putImageData(bitmap, 0, 0);
-  }, [images, index]);
-  return <canvas ref={canvas} width={width} height={height} role="img" aria-label={label} />;
 }

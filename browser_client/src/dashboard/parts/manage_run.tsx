@@ -1,4 +1,4 @@
-/** A dialog for administrators: start the next round, optionally with another quorum or deadline, or end the run. */
+/** The dialog in which an administrator steers an open run. It starts the next round, or ends the run. */
 import type { JSX } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { duration } from '../../runs/durations';
@@ -7,6 +7,7 @@ import { useModel } from '../context';
 import { percent } from '../format';
 import type { OpenRun } from '../model';
 import { useCommands } from '../run/command';
+import { wordingOf } from '../wording';
 
 export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
@@ -35,23 +36,26 @@ const Unavailable = (): JSX.Element => (
   </p>
 );
 
-/** Return the round after the current one, and whether it was already requested. It is null if none can be requested. */
+/**
+ * Return the round after the current one, and whether it was already requested. It is null if none can be requested.
+ */
 function nextRound(view: RunView): { readonly round: number; readonly isRequested: boolean } | null {
   const round = (currentRound(view)?.round ?? 0) + 1;
-  return round > (view.has.visitors || view.has.fit ? 1 : view.rounds_planned)
-    ? null
-    : { round, isRequested: (view.rounds.get(round)?.started_at ?? null) !== null };
+  const hasAdjustableRounds = view.has.pace && view.has.interim_models;
+  const lastToRequest = hasAdjustableRounds ? view.rounds_planned : 1;
+  if (round > lastToRequest) return null;
+  const requestedAt = view.rounds.get(round)?.started_at ?? null;
+  return { round, isRequested: requestedAt !== null };
 }
 
 /** Show the settings with which the next round was requested. */
 function RequestedRound({ run, round }: { run: OpenRun; round: number }): JSX.Element {
   const data = run.playback.latestData('fedbus.round.started', round)!;
-  const changes = [
-    data.fraction !== null && `${percent(data.fraction)} of the users`,
-    data.quorum !== null && `a quorum of ${percent(data.quorum)}`,
-    data.deadline_s !== null &&
-      `${run.playback.view.has.labels ? 'a deadline' : 'a longest absence'} of ${duration(data.deadline_s)}`,
-  ].filter((change) => change !== false);
+  const wording = wordingOf(run.playback.view.has);
+  const changes = [];
+  if (data.fraction !== null) changes.push(`${percent(data.fraction)} of the users`);
+  if (data.quorum !== null) changes.push(`a quorum of ${percent(data.quorum)}`);
+  if (data.deadline_s !== null) changes.push(`${wording.deadline} of ${duration(data.deadline_s)}`);
   return (
     <p id="settled">
       Round {round} will start with {changes.length === 0 ? "the run's settings" : changes.join(', ')}.
@@ -68,21 +72,22 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   const { answer } = commands;
   const following = nextRound(view);
   const next = following === null || following.isRequested ? null : following.round;
-  const send =
-    (path: string, body: unknown) =>
-    async (event: Event): Promise<void> => {
-      event.preventDefault();
-      if (!(await commands.send(path, body))) return;
-      // The values were for this round only.
-      setQuorum('');
-      setDeadline('');
-    };
+  const send = async (event: Event, path: string, body: unknown): Promise<void> => {
+    event.preventDefault();
+    const isAccepted = await commands.send(path, body);
+    if (!isAccepted) return;
+    // The values were for this round only.
+    setQuorum('');
+    setDeadline('');
+  };
   const values = {
     round: next,
     ...(quorum === '' ? {} : { quorum: Number(quorum) }),
     ...(deadline === '' ? {} : { deadline_s: Number(deadline) }),
   };
-  const options = `${quorum === '' ? '' : ` --quorum ${Number(quorum)}`}${deadline === '' ? '' : ` --deadline ${deadline}`}`;
+  let options = '';
+  if (quorum !== '') options += ` --quorum ${Number(quorum)}`;
+  if (deadline !== '') options += ` --deadline ${deadline}`;
   return (
     <>
       {answer !== null && (
@@ -92,7 +97,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
       )}
       {following?.isRequested && <RequestedRound run={run} round={following.round} />}
       {next !== null && (
-        <form id="next-round" onSubmit={(event) => void send('rounds', values)(event)}>
+        <form id="next-round" onSubmit={(event) => void send(event, 'rounds', values)}>
           <h2>Round {next}</h2>
           <p class="lead">
             {next === 1
@@ -111,9 +116,9 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
               onInput={(event) => setQuorum(event.currentTarget.value)}
             />
           </label>
-          {!view.has.visitors && (
+          {view.has.pace && (
             <label>
-              {view.has.labels ? 'Deadline' : 'Absence after which a site is excused'} (seconds)
+              {wordingOf(view.has).deadlineLabel} (seconds)
               <input
                 type="number"
                 min="1"
@@ -133,7 +138,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
           </p>
         </form>
       )}
-      <form id="end-run" onSubmit={(event) => void send('cancel', { reason })(event)}>
+      <form id="end-run" onSubmit={(event) => void send(event, 'cancel', { reason })}>
         <h2>End the run</h2>
         <p class="lead">The run is cancelled and clients stop training for it. Its events and models are kept.</p>
         <label>

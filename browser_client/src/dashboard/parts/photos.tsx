@@ -1,19 +1,26 @@
-/** The users' photos that a trained model now gets right, still gets wrong, or has lost, and one correction. */
+/**
+ * The card "Before and after training", which shows on the users' photos what a run has changed. The gateway chooses
+ * the photos, or a report contains them.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { displayName } from '../../runs/details';
 import { measuresOwn, roundsDone } from '../../runs/run_view';
 import { fromBase64 } from '../../schemas/bytes';
 import { type Correction, type Photo, Photos } from '../../schemas/generated/photos';
-import { useLoaded, useManifest, useModel, useRunName } from '../context';
+import { useModel, useRunName } from '../context';
 import { asSentence, counted, quantity } from '../format';
+import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
+import { useManifest } from '../run_objects';
 import { Card, Chip, ExternalText, Link } from './elements';
 
 /** Photos of each group that are shown at first. */
 const SHOWN_FIRST = 3;
 /** Least milliseconds between two requests during a run. Rounds can be too short to look at their photos. */
 const REFRESH_MS = 10_000;
+/** Users try a model in the round after it, so predictions of a trained model need two rounds. */
+const FEWEST_ROUNDS = 2;
 const OUTCOMES = { corrected: 'now right', wrong: 'still wrong', lost: 'lost', right: 'still right' };
 
 /** Return true for a run in which clients predict images. */
@@ -23,19 +30,23 @@ export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.has.
 export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   const model = useModel();
   const { view } = run.playback;
-  const [done, isOver] = [roundsDone(view), view.finished_at !== null];
-  const asked = useRef({ done: 0, at: 0 });
-  if (asked.current.done < 2 || model.now() - asked.current.at > REFRESH_MS) asked.current = { done, at: model.now() };
-  const mayAsk = run.feed !== null && model.hasRole('train') && (isOver || done > 1);
+  const done = roundsDone(view);
+  const isOver = view.finished_at !== null;
+  const isDue = isOver || done >= FEWEST_ROUNDS;
+  const asked = useRef({ done: 0, time: 0 });
+  const isOutdated = asked.current.done < FEWEST_ROUNDS || model.now() - asked.current.time > REFRESH_MS;
+  if (isOutdated) asked.current = { done, time: model.now() };
+  const mayAsk = run.feed !== null && model.hasRole('train') && isDue;
+  const key = isOver ? 'over' : String(asked.current.done);
   const { value, problem } = useLoaded(
-    mayAsk ? String(isOver || asked.current.done) : null,
+    mayAsk ? key : null,
     () => model.api!.compute(`runs/${view.run}/photos`, Photos),
     true,
   );
   const photos = run.photos ?? value;
   if (photos?.missing === '') return <Comparison run={run} photos={photos} />;
   if (mayAsk && photos === null && problem === '') return <div class="card photos-loading" aria-hidden="true" />;
-  if (done === 0 || (!isOver && done < 2)) return null;
+  if (done === 0 || !isDue) return null;
   return (
     <p class="lead aside-note" id="no-photos">
       No photos are shown.{' '}
@@ -50,6 +61,7 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   );
 }
 
+/** The photos that the trained model now gets right, still gets wrong, or no longer gets right. */
 function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Element {
   const { round, total, groups, correction } = photos;
   const [isOpen, setOpen] = useState(false);
@@ -57,9 +69,9 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   const nameOf = (index: number): string => displayName(classes?.[index] ?? `class ${index}`);
   const right = total - groups.reduce((sum, { count }) => sum + count, 0);
   const contained = groups.flatMap((group) => group.photos).length;
-  const prediction = (of: string, index: number, { label }: Photo): JSX.Element => (
+  const prediction = (modelName: string, index: number, { label }: Photo): JSX.Element => (
     <span data-tone={index === label ? 'gain' : 'loss'}>
-      <small>{of}:</small> <ExternalText>{nameOf(index)}</ExternalText>
+      <small>{modelName}:</small> <ExternalText>{nameOf(index)}</ExternalText>
     </span>
   );
   const tools = (
@@ -91,8 +103,8 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
             </h3>
             {count === 0 && <p class="lead">No such photos.</p>}
             <ol class="gallery">
-              {(isOpen ? some : some.slice(0, SHOWN_FIRST)).map((photo, at) => (
-                <li key={at}>
+              {(isOpen ? some : some.slice(0, SHOWN_FIRST)).map((photo, index) => (
+                <li key={index}>
                   <Picture image={photo.image} label={`a photo of ${photo.user}`} />
                   <b>
                     <ExternalText>{nameOf(photo.label)}</ExternalText>
@@ -110,6 +122,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   );
 }
 
+/** One training step: a photo that the base model got wrong, and its augmented copies. */
 function Step({
   photo,
   copies,
@@ -132,9 +145,9 @@ function Step({
         </p>
       </div>
       <ol class="gallery">
-        {images.map((image, at) => (
-          <li key={at}>
-            <Picture image={image} label={at === 0 ? 'the original' : `copy ${at}`} />
+        {images.map((image, index) => (
+          <li key={index}>
+            <Picture image={image} label={index === 0 ? 'the original' : `copy ${index}`} />
           </li>
         ))}
       </ol>

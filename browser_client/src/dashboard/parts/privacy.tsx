@@ -1,4 +1,9 @@
-/** What the pages of a protected run show about it: its budget, its helpers, and their steps in a round. */
+/**
+ * The cards about the privacy of a protected run.
+ *
+ * In such a run, clients mask their updates, and send the seeds of the masks to the run's helpers in encrypted seals.
+ * The helpers unmask only the sum of a round. With noise, each round spends a part of a privacy budget ε.
+ */
 import type { JSX } from 'preact';
 import { formatSeconds } from '../../runs/durations';
 import { epsilonSoFar, privacyNotes, type Protection } from '../../runs/privacy';
@@ -22,6 +27,7 @@ export const MaskedChip = (): JSX.Element => (
   </span>
 );
 
+/** The card on a run's page, with its budget, its helpers and what it promises. A plain run has none. */
 export function Privacy({ view }: { view: RunView }): JSX.Element | null {
   const { protection } = view;
   if (protection === null) return null;
@@ -44,7 +50,7 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
           <dl class="figures small">
             {spent !== null && <Figure value={String(terms!.delta)} label="δ" />}
             <Figure value={terms === null ? NONE : String(terms.noise)} label="noise multiplier" />
-            {!view.has.sums && <Figure value={norm === null ? NONE : toSignificant(norm)} label="clip norm" />}
+            {view.has.training_steps && <Figure value={norm === null ? NONE : toSignificant(norm)} label="clip norm" />}
             <Figure value={`≥ ${counted(min_users)}`} label="users in a sum" />
           </dl>
           <Helpers view={view} protection={protection} />
@@ -78,13 +84,7 @@ function Helpers({ view, protection }: { view: RunView; protection: Protection }
           <b title={name === OWN_HELPER ? "The operator's helper" : undefined}>
             <ExternalText>{name}</ExternalText>
           </b>
-          {key === null ? (
-            <Chip kind="awaited">has not joined</Chip>
-          ) : awaited.includes(name) ? (
-            <Chip kind="awaited">awaited</Chip>
-          ) : (
-            <Chip kind="accepted">joined</Chip>
-          )}
+          <HelperChip hasJoined={key !== null} isAwaited={awaited.includes(name)} />
           {key !== null && <code title="The helper's public key">{key}</code>}
           {key === null && isOpen && (
             <code>
@@ -98,6 +98,12 @@ function Helpers({ view, protection }: { view: RunView; protection: Protection }
   );
 }
 
+function HelperChip({ hasJoined, isAwaited }: { hasJoined: boolean; isAwaited: boolean }): JSX.Element {
+  if (!hasJoined) return <Chip kind="awaited">has not joined</Chip>;
+  if (isAwaited) return <Chip kind="awaited">awaited</Chip>;
+  return <Chip kind="accepted">joined</Chip>;
+}
+
 /** The two answers of each helper in a round, and the noisy means that the round's sum contains. */
 export function HelperSteps({ view, round }: { view: RunView; round: RoundView }): JSX.Element {
   const awaited = view.finished_at === null ? awaitedHelpers(round) : [];
@@ -108,6 +114,7 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
     return <td>{seconds === null ? missing : `after ${formatSeconds(seconds)}`}</td>;
   };
   const leftOut = [...round.tasks.values()].filter(({ state, code }) => state === 'rejected' && code === 'seal').length;
+  const hasMeans = view.real_users.size === 0 && !view.has.coefficients && !round.isDropped;
   return (
     <div class="columns">
       <Card title="Helpers" id="helper-steps">
@@ -127,9 +134,15 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
           ))}
         </Table>
       </Card>
-      {view.real_users.size === 0 && !view.has.fit && !round.isDropped && <Means view={view} round={round} />}
+      {hasMeans && <Means view={view} round={round} />}
     </div>
   );
+}
+
+function aboutMeans(privacy: RoundView['privacy']): string {
+  if (privacy === null) return 'The sum of the round contains three means instead.';
+  if (privacy.unclipped === null) return 'The means in the sum of this round have too much noise to be shown.';
+  return `These means are part of the round's sum${privacy.noise > 0 ? ', and have its noise' : ''}.`;
 }
 
 function Means({ view, round: { privacy } }: { view: RunView; round: RoundView }): JSX.Element {
@@ -137,12 +150,7 @@ function Means({ view, round: { privacy } }: { view: RunView; round: RoundView }
   return (
     <Card title="Means over the users" id="means">
       <p class="lead">
-        {BLANK_METRICS}{' '}
-        {privacy === null
-          ? 'The sum of the round contains three means instead.'
-          : means === null
-            ? 'The means in the sum of this round have too much noise to be shown.'
-            : `These means are part of the round's sum${means.noise > 0 ? ', and have its noise' : ''}.`}
+        {BLANK_METRICS} {aboutMeans(privacy)}
       </p>
       {means !== null && (
         <dl class="figures small">

@@ -5,7 +5,12 @@ import { encode } from 'uqr';
 /** Draw dark on light even in the dark colour scheme, because cameras expect that. */
 export function QrCode({ text: shown }: { text: string }): JSX.Element {
   const { data, size } = encode(shown, { border: 2 });
-  const path = data.flatMap((row, y) => row.flatMap((dark, x) => (dark ? [`M${x} ${y}h1v1h-1z`] : []))).join('');
+  let path = '';
+  for (const [y, row] of data.entries()) {
+    for (const [x, isDark] of row.entries()) {
+      if (isDark) path += `M${x} ${y}h1v1h-1z`;
+    }
+  }
   return (
     <svg class="qr" viewBox={`0 0 ${size} ${size}`} role="img" aria-label="QR code of the link">
       <rect width={size} height={size} fill="#fff" />

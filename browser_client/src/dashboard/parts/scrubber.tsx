@@ -1,4 +1,4 @@
-/** The replay: show the run as it was after any of its events, and play it at a chosen speed. */
+/** The controls of the replay, which shows a run as it was after any of its events. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Playback } from '../../runs/playback';
@@ -7,6 +7,8 @@ import { counted, runTime } from '../format';
 
 /** Factors of the replay's speed. The highest are for simulated runs, which can take days of virtual time. */
 const SPEEDS = [1, 5, 20, 100, 1_000, 10_000];
+/** Milliseconds between two steps while the replay plays. */
+const STEP_MS = 50;
 
 /** Keys of the slider, and the share of the run's duration by which they move it. */
 const KEYS: Readonly<Record<string, number>> = {
@@ -55,7 +57,7 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
       // At the last event, stop the replay and follow the run live.
       if (isAtEnd) setPlaying(false);
       if (next > playback.position) model.seek(playback, isAtEnd ? null : next);
-    }, 50);
+    }, STEP_MS);
     return () => clearInterval(timer);
   }, [playing, speed, playback]);
   if (entries.length < 2) return null;
@@ -68,11 +70,12 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
     document.getElementById('replay')?.focus({ preventScroll: true });
   };
   const play = (): void => {
-    if (!playing && position >= entries.length) model.seek(playback, 1);
-    else if (!playing) model.seek(playback, position);
+    const from = position >= entries.length ? 1 : position;
+    if (!playing) model.seek(playback, from);
     setPlaying(!playing);
   };
-  const [first, last] = [Date.parse(entries[0]!.time), Date.parse(entries.at(-1)!.time)];
+  const first = Date.parse(entries[0]!.time);
+  const last = Date.parse(entries.at(-1)!.time);
   const current = playback.current;
   const shownTime = current === null ? '' : runTime(current.time, entries[0]!.time);
   const onKeyDown = (event: KeyboardEvent): void => {

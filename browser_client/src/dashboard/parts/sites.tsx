@@ -1,18 +1,27 @@
-/** The sites of a run: who is connected, who is awaited, and what each reaches together with the others and alone. */
+/**
+ * The card with the sites of a run, which are institutions that train on their own data.
+ *
+ * Each entry shows the site's state, and how the run's model ("together") compares with one that the site has trained
+ * alone. A site is excused if a round goes on without it. Events call a site a real user.
+ */
 import type { JSX } from 'preact';
+import type { RunContents } from '../../runs/contents';
 import { isMoreBetter } from '../../runs/criterion';
 import { owedBy, problemOf, type RealUser, userCurves } from '../../runs/real_users';
+import type { TaskView } from '../../runs/round_view';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
-import { WITHHELD } from '../../schemas/generated/events';
-import type { SiteState } from '../../schemas/generated/gateway';
-import { useModel, useRunName } from '../context';
-import { asSentence, capital, counted, quantity, roundName, stateOf } from '../format';
+import { UserEvaluated } from '../../schemas/generated/events';
+import { useRunName } from '../context';
+import { asSentence, capital, counted, quantity, roundName } from '../format';
 import { criteriaOf, metricBy, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
-import { newRun } from '../route';
+import { stateOf } from '../user_states';
+import { wordingOf } from '../wording';
 import { Change } from './change';
-import { lastRoundOfAxis, LineChart, useCriterion } from './charts';
+import { LineChart } from './charts';
 import { Card, Chip, ExternalText, Figure, Link } from './elements';
+import { lastRoundOfAxis, useCriterion } from './learning_curves';
+import { tally, useConnections } from './site_connections';
 import { useFirstRows } from './tables';
 
 /** Number of sites to show at first. */
@@ -20,76 +29,32 @@ const MAX_SITES = 8;
 /** Height of a site's chart, in pixels. */
 const CHART_HEIGHT = 130;
 
-/** Return each site's connection. The map is empty for a file, the past, an ended run, and a token for one run. */
-export function useConnections({ feed, playback }: OpenRun): ReadonlyMap<string, SiteState['state']> {
-  const { sites } = useModel();
-  const isNow = feed !== null && playback.isLive && playback.view.finished_at === null;
-  return new Map(isNow ? sites.map(({ site, state }) => [site, state]) : []);
-}
-
-/** Count the sites in each state: "3 connected, 1 away". */
-const tally = (states: readonly (string | undefined)[]): string =>
-  ['connected', 'away', 'revoked']
-    .flatMap((state) => (states.includes(state) ? `${states.filter((each) => each === state).length} ${state}` : []))
-    .join(', ');
-
-/** Say what a site has yet to approve, or has refused. */
-function openDecisions({ withheld, undecided, declined }: Omit<SiteState, 'site' | 'state'>): string[] {
-  const texts = [];
-  if (withheld) texts.push(`its newest summary ${WITHHELD[withheld]}`);
-  if (undecided > 0) texts.push(`it has yet to decide on ${quantity(undecided, 'runs')}`);
-  if (declined > 0) texts.push(`it has refused ${quantity(declined, 'runs')}`);
-  return texts;
-}
-
-/** The sites that the gateway has invited, if there are any. */
-export function InvitedSites(): JSX.Element | null {
-  const { sites } = useModel();
-  if (sites.length === 0) return null;
-  return (
-    <Card title="Invited sites" id="invited" aside={<span class="soft">{tally(sites.map(({ state }) => state))}</span>}>
-      <ul class="plain invited">
-        {sites.map(({ site, state, ...details }) => (
-          <li key={site}>
-            <b>{site}</b> <Chip kind={state}>{details.expired ? 'expired' : state}</Chip>
-            {openDecisions(details).map((text) => (
-              <small key={text}> {asSentence(text)}</small>
-            ))}
-          </li>
-        ))}
-      </ul>
-      <p class="lead">
-        <Link to={newRun('sites')}>Start a run at these sites</Link>
-      </p>
-    </Card>
-  );
-}
-
 /** Show all sites or `only` one, as they are now or after the round `until`. */
 export function Sites({ run, until, only }: { run: OpenRun; until?: number; only?: string }): JSX.Element {
   const { view } = run.playback;
   const connections = useConnections(run);
-  const [criterion, choice] = useCriterion([view], [...new Set([...reportedCriteria(view), ...criteriaOf([view])])]);
-  const sites = [...view.real_users.values()].filter(({ user }) => user === (only ?? user));
+  const criteria = new Set([...reportedCriteria(view), ...criteriaOf([view])]);
+  const [criterion, choice] = useCriterion([view], [...criteria]);
+  let sites = [...view.real_users.values()].filter(({ user }) => only === undefined || user === only);
   const isWell = ({ user, joined }: RealUser): boolean =>
     joined?.problem === null && (connections.get(user) ?? 'connected') === 'connected';
   // A shortened list must not hide the sites that need attention.
-  if (sites.length > MAX_SITES) sites.sort((a, b) => Number(isWell(a)) - Number(isWell(b)));
+  if (sites.length > MAX_SITES) sites = [...sites.filter((site) => !isWell(site)), ...sites.filter(isWell)];
   const [shown, more] = useFirstRows(sites, MAX_SITES, 'sites');
-  const has = (what: 'score' | 'alone'): boolean =>
-    !view.has.fit && sites.some(({ evaluations }) => [...evaluations.values()].some((data) => data[what] !== null));
+  const shows = (which: 'score' | 'alone'): boolean => {
+    return view.has.interim_models && sites.some((site) => hasReported(site, which));
+  };
   const aside = (
     <div class="tools">
       {until === undefined && <span class="soft">{tally(sites.map(({ user }) => connections.get(user)))}</span>}
-      {!view.has.fit && choice}
+      {view.has.interim_models && choice}
     </div>
   );
   return (
     <Card title={only === undefined ? 'Sites' : 'At this site'} id="sites" aside={aside}>
       <p class="lead">
-        {has('score') && `${capital(metricBy(criterion, view.kind).name)} on each site's own held-out examples. `}
-        {has('alone') &&
-          `“Together” is the run's model. The small number compares it with the ${isMoreBetter(criterion) === null ? 'latest' : 'best'} round that the site has trained alone${isMoreBetter(criterion) === null ? '' : ', which favours training alone'}.`}
+        {shows('score') && `${capital(metricBy(criterion, view.kind).name)} on each site's own held-out examples. `}
+        {shows('alone') && comparisonText(criterion)}
       </p>
       <ul class="plain sites">
         {shown.map((site) => (
@@ -99,6 +64,16 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
       {more}
     </Card>
   );
+}
+
+function hasReported({ evaluations }: RealUser, which: 'score' | 'alone'): boolean {
+  return [...evaluations.values()].some((evaluation) => evaluation[which] !== null);
+}
+
+function comparisonText(criterion: string): string {
+  const start = "“Together” is the run's model. The small number compares it with the";
+  if (isMoreBetter(criterion) === null) return `${start} latest round that the site has trained alone.`;
+  return `${start} best round that the site has trained alone, which favours training alone.`;
 }
 
 interface SiteProps {
@@ -112,47 +87,31 @@ interface SiteProps {
 function Site(props: SiteProps): JSX.Element {
   const { run, site, until, connection } = props;
   const { user, joined, evaluations } = site;
-  const [name, { view }] = [useRunName(), run.playback];
+  const name = useRunName();
+  const { view } = run.playback;
   const round = until === undefined ? currentRound(view) : view.rounds.get(until);
   const task = round?.tasks.get(user);
   const isCurrent = round === currentRound(view);
-  const [owed, problem] = isCurrent ? [owedBy(view, site), problemOf(joined)] : [null, ''];
+  const owed = isCurrent ? owedBy(view, site) : null;
+  const problem = isCurrent ? problemOf(joined) : '';
   const isExcused = task !== undefined && stateOf(task) === 'excused';
   // A site reports progress only once in a task, perhaps before this page was opened.
-  const isTraining =
-    owed === 'update' &&
-    joined?.problem === null &&
-    (connection ? connection === 'connected' : task?.state === 'working');
+  const isPresent = connection ? connection === 'connected' : task?.state === 'working';
+  const isTraining = owed === 'update' && joined?.problem === null && isPresent;
+  const activity = isTraining ? <Chip kind="training">training</Chip> : <Chip kind="awaited">{owed} awaited</Chip>;
   const evaluation = evaluations.get(until ?? Math.max(...evaluations.keys()));
-  const whyNotJoined = site.withdrawn ? 'it was withdrawn' : 'it has not joined the run';
-  const note = isExcused
-    ? `round ${round!.round} went on without it: ${task.reason}`
-    : joined === null
-      ? whyNotJoined
-      : evaluation?.problem && `no scores for ${roundName(evaluation.round)}: ${problemOf(evaluation)}`;
-  // Own code may tell its numbers only with its results.
-  // In a fit, a site tells its rows when it joins, or not at all.
-  const examples = joined?.examples ?? (view.has.fit ? undefined : task?.trained_images);
-  // Code without `evaluate` sends the metrics of its training as scores, with the number of its training examples.
-  const evaluates = evaluations.get(0)?.problem !== 'no_evaluate';
-  const heldOut = joined?.held_out ?? (evaluates ? evaluation?.examples : undefined);
-  const nouns = view.has.fit ? 'rows' : 'training examples';
-  const sizes = [examples && quantity(examples, nouns), heldOut && `${counted(heldOut)} held out`];
+  const note = isExcused ? `round ${round!.round} went on without it: ${task.reason}` : whatIsMissing(site, evaluation);
   return (
     <li data-site={user}>
       <div class="tools">
         <h3>{task ? <Link to={{ view: 'user', run: name, round: round!.round, user }}>{user}</Link> : user}</h3>
         {isCurrent && connection && <Chip kind={connection}>{connection}</Chip>}
-        {isExcused ? (
-          <Chip kind="excused">excused</Chip>
-        ) : (
-          owed && <Chip kind={isTraining ? 'training' : 'awaited'}>{isTraining ? 'training' : `${owed} awaited`}</Chip>
-        )}
+        {isExcused ? <Chip kind="excused">excused</Chip> : owed && activity}
       </div>
-      <small>{sizes.filter(Boolean).join(', ')}</small>
+      <small>{sizesText(view.has, site, task, evaluation)}</small>
       {(problem || note) && (
         <p class={problem ? 'problem' : 'lead'}>
-          <ExternalText>{asSentence(problem || note!)}</ExternalText>
+          <ExternalText>{asSentence(problem || note)}</ExternalText>
         </p>
       )}
       {owed && !isExcused && connection === 'revoked' && (
@@ -161,22 +120,45 @@ function Site(props: SiteProps): JSX.Element {
           without it.
         </p>
       )}
-      {!view.has.fit && <SiteScores {...props} />}
+      {view.has.interim_models && <SiteScores {...props} />}
     </li>
   );
 }
 
-function SiteScores({
-  run: {
-    playback: { view },
-  },
-  site,
-  criterion,
-  until,
-}: SiteProps): JSX.Element | null {
+/** Say that a site has not joined, or why it has no scores. Returns an empty text if all is well. */
+function whatIsMissing(site: RealUser, evaluation: UserEvaluated | undefined): string {
+  if (site.joined === null) return site.withdrawn ? 'it was withdrawn' : 'it has not joined the run';
+  if (!evaluation?.problem) return '';
+  return `no scores for ${roundName(evaluation.round)}: ${problemOf(evaluation)}`;
+}
+
+/** Say how many examples a site trains on and holds out, as far as it has reported that. */
+function sizesText(
+  has: RunContents,
+  { joined, evaluations }: RealUser,
+  task: TaskView | undefined,
+  evaluation: UserEvaluated | undefined,
+): string {
+  // Own code may report its numbers only with its results. Rows for coefficients are reported on joining, or not at
+  // all.
+  const inUpdate = has.coefficients ? undefined : task?.trained_images;
+  const examples = joined?.examples ?? inUpdate;
+  // Code without `evaluate` sends the metrics of its training as scores, with the number of its training examples.
+  const evaluates = evaluations.get(0)?.problem !== 'no_evaluate';
+  const heldOut = joined?.held_out ?? (evaluates ? evaluation?.examples : undefined);
+  const sizes = [];
+  if (examples) sizes.push(quantity(examples, wordingOf(has).examples));
+  if (heldOut) sizes.push(`${counted(heldOut)} held out`);
+  return sizes.join(', ');
+}
+
+function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | null {
+  const { view } = run.playback;
   const { together, alone, bestAlone } = userCurves(view, site, criterion, until);
-  const [metric, last] = [metricBy(criterion, view.kind), together.at(-1)];
-  if (last === undefined) return null;
+  if (together.length === 0) return null;
+  const metric = metricBy(criterion, view.kind);
+  const [lastRound, lastValue] = together.at(-1)!;
+  const [aloneRound, aloneValue = null] = bestAlone ?? [];
   // Training alone begins with the base model, too.
   const fromBase = [...together.filter(([round]) => round === 0), ...alone];
   return (
@@ -184,14 +166,14 @@ function SiteScores({
       <dl class="figures small">
         <Change
           metric={metric}
-          label={last[0] === 0 ? 'base model' : `together, round ${last[0]}`}
-          value={last[1]}
-          before={bestAlone?.[1]}
+          label={lastRound === 0 ? 'base model' : `together, round ${lastRound}`}
+          value={lastValue}
+          before={aloneValue}
         />
         {bestAlone && (
           <Figure
-            value={metric.text(bestAlone[1])}
-            label={`${isMoreBetter(criterion) === null ? '' : 'best '}alone, round ${bestAlone[0]}`}
+            value={metric.text(aloneValue)}
+            label={`${isMoreBetter(criterion) === null ? '' : 'best '}alone, round ${aloneRound}`}
           />
         )}
       </dl>

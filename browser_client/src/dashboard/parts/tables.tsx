@@ -1,11 +1,11 @@
-/** Tables and lists, and three ways to shorten long ones, which browsers draw slowly. */
+/** The dashboard's tables. Browsers draw long ones slowly, so two hooks show only a part of the rows. */
 import type { ComponentChildren, JSX } from 'preact';
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import { counted } from '../format';
-import { isNarrow, isTouched, TOUCH_HEIGHT } from '../screen';
 
 /** The heading of a column: its text, or the content and attributes of its cell. A null text is no heading. */
-type ColumnHeading = string | { readonly text: ComponentChildren; readonly title?: string; readonly class?: string };
+export type ColumnHeading =
+  string | { readonly text: ComponentChildren; readonly title?: string; readonly class?: string };
 
 interface TableProps {
   /** The headings. Those that are false are left out. */
@@ -85,10 +85,10 @@ export function usePage<T>(
 ): readonly [readonly T[], JSX.Element | null] {
   const [chosen, setChosen] = useState(0);
   if (rows.length <= size) return [rows, null];
-  const pages = Array.from({ length: Math.ceil(rows.length / size) }, (_, at) =>
-    rows.slice(at * size, (at + 1) * size),
+  const pages = Array.from({ length: Math.ceil(rows.length / size) }, (_, index) =>
+    rows.slice(index * size, (index + 1) * size),
   );
-  // The time machine can remove the rows of the chosen page.
+  // Going back in a replay can remove the rows of the chosen page.
   const page = Math.min(chosen, pages.length - 1);
   const turn = (label: string, arrow: string, to: number): JSX.Element => (
     <button type="button" class="icon" aria-label={label} disabled={!(to in pages)} onClick={() => setChosen(to)}>
@@ -99,9 +99,9 @@ export function usePage<T>(
     <div class="tools">
       {turn('Previous page', '‹', page - 1)}
       <select aria-label="Page" value={page} onChange={(event) => setChosen(Number(event.currentTarget.value))}>
-        {pages.map((each, at) => (
-          <option key={at} value={at}>
-            {nameOf(each[0]!, each.at(-1)!)}
+        {pages.map((pageRows, index) => (
+          <option key={index} value={index}>
+            {nameOf(pageRows[0]!, pageRows.at(-1)!)}
           </option>
         ))}
       </select>
@@ -109,60 +109,4 @@ export function usePage<T>(
     </div>
   );
   return [pages[page]!, controls];
-}
-
-interface LongListProps {
-  readonly label: string;
-  readonly count: number;
-  /** Height of every row, in pixels. Rows are higher on screens for fingers. */
-  readonly rowHeight: number;
-  /** Largest height of the list, in rows. */
-  readonly visibleRows?: number;
-  readonly row: (index: number) => ComponentChildren;
-  /** Row to scroll to. */
-  readonly start?: number;
-}
-
-/** Rows rendered above and below the visible ones, so that fast scrolling shows no gaps. */
-const EXTRA_ROWS = 6;
-
-/** A scrollable list that renders only the visible rows, so that it can have any length. */
-export function LongList(props: LongListProps): JSX.Element {
-  const { label, count, visibleRows = 14, row, start = 0 } = props;
-  const rowHeight = isNarrow() || isTouched() ? TOUCH_HEIGHT : props.rowHeight;
-  const list = useRef<HTMLDivElement>(null);
-  const [top, setTop] = useState(start * rowHeight);
-  const scrolledTo = useRef(0);
-  useLayoutEffect(() => {
-    // Setting scrollTop costs a layout, even if the value does not change.
-    if (start !== scrolledTo.current) list.current!.scrollTop = start * rowHeight;
-    scrolledTo.current = start;
-  }, [start]);
-  const height = Math.min(count * rowHeight, visibleRows * props.rowHeight);
-  const first = Math.max(0, Math.min(count, Math.floor(top / rowHeight)) - EXTRA_ROWS);
-  const last = Math.min(count, Math.ceil((top + height) / rowHeight) + EXTRA_ROWS);
-  return (
-    <div
-      class="long"
-      ref={list}
-      role="group"
-      tabIndex={0}
-      aria-label={label}
-      style={{ height: `${height}px` }}
-      onScroll={(event) => setTop(event.currentTarget.scrollTop)}
-    >
-      <ol style={{ height: `${count * rowHeight}px` }}>
-        {Array.from({ length: Math.max(0, last - first) }, (_, at) => (
-          <li
-            key={first + at}
-            aria-posinset={first + at + 1}
-            aria-setsize={count}
-            style={{ top: `${(first + at) * rowHeight}px`, height: `${rowHeight}px` }}
-          >
-            {row(first + at)}
-          </li>
-        ))}
-      </ol>
-    </div>
-  );
 }

@@ -2,18 +2,11 @@
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { RoundView } from '../../runs/round_view';
-import { runStartOf, useModel, useRunName } from '../context';
-import {
-  type Cell,
-  counted,
-  percent,
-  STATE_MEANINGS,
-  USER_STATES,
-  userCells,
-  userName,
-  type UserState,
-} from '../format';
+import { useModel, useRunName } from '../context';
+import { counted, percent, userName } from '../format';
 import type { OpenRun } from '../model';
+import { runStartOf } from '../run_objects';
+import { type Cell, STATE_MEANINGS, USER_STATES, userCells, type UserState } from '../user_states';
 import { markedIn } from './elements';
 
 interface Grid {
@@ -26,11 +19,13 @@ interface Grid {
 const MAX_SIDE = 22;
 const MIN_SIDE = 5;
 const MAX_HEIGHT = 260;
+/** Cells up to this side get thin gaps and square corners, so that enough of their colour remains. */
+const SMALL_SIDE = 9;
 
 /** Return the largest cells with which the grid fits into `width` and `MAX_HEIGHT`, or the smallest if none fit. */
 export function gridFor(count: number, width: number): Grid {
   for (let side = MAX_SIDE; side > MIN_SIDE; side--) {
-    const gap = side > 9 ? 3 : 1;
+    const gap = side > SMALL_SIDE ? 3 : 1;
     const columns = Math.max(1, Math.floor((width + gap) / (side + gap)));
     if (Math.ceil(count / columns) * (side + gap) <= MAX_HEIGHT) return { columns, side, gap };
   }
@@ -39,13 +34,14 @@ export function gridFor(count: number, width: number): Grid {
 
 /** Show the users of a round, or all users of the run if `round` is null. */
 export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
-  const [model, name] = [useModel(), useRunName()];
+  const model = useModel();
+  const name = useRunName();
   const { view, version } = run.playback;
   const cells = useMemo(() => userCells(view, round, runStartOf(run)), [version, round?.round]);
   const canvas = useRef<HTMLCanvasElement>(null);
   const [width, setWidth] = useState(0);
-  const [at, setAt] = useState<number | null>(null);
-  const scheme = matchMedia('(prefers-color-scheme: dark)').matches;
+  const [selected, setSelected] = useState<number | null>(null);
+  const isDark = matchMedia('(prefers-color-scheme: dark)').matches;
   useLayoutEffect(() => {
     const box = canvas.current!.parentElement!;
     setWidth(box.clientWidth);
@@ -56,8 +52,8 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
   const grid = gridFor(cells.length, Math.max(1, width));
   const height = Math.max(1, Math.ceil(cells.length / grid.columns) * (grid.side + grid.gap));
   useEffect(() => {
-    if (width > 0) draw(canvas.current!, cells, grid, width, height, at);
-  }, [cells, width, at, scheme]);
+    if (width > 0) draw(canvas.current!, cells, grid, width, height, selected);
+  }, [cells, width, selected, isDark]);
   const indexAt = (event: MouseEvent): number | null => {
     const column = Math.floor(event.offsetX / (grid.side + grid.gap));
     const index = Math.floor(event.offsetY / (grid.side + grid.gap)) * grid.columns + column;
@@ -75,14 +71,14 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
   };
   const onKeyDown = (event: KeyboardEvent): void => {
     const step = steps[event.key];
-    if (event.key === 'Enter') open(at);
+    if (event.key === 'Enter') open(selected);
     if (step === undefined) return;
     event.preventDefault();
-    setAt(Math.max(0, Math.min(cells.length - 1, (at ?? -1) + step)));
+    setSelected(Math.max(0, Math.min(cells.length - 1, (selected ?? -1) + step)));
   };
   const counts = useMemo(() => countsOf(cells), [cells]);
   const hostile = useMemo(() => cells.filter(({ isHostile }) => isHostile).length, [cells]);
-  const cell = at === null ? undefined : cells[at];
+  const cell = selected === null ? undefined : cells[selected];
   return (
     <div class="grid">
       <canvas
@@ -91,11 +87,11 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
         tabIndex={0}
         role="img"
         aria-label={`Users: ${counts.map(([state, count]) => `${count} ${state}`).join(', ')}. Use the arrow keys to select a user and Enter to open it.`}
-        onMouseMove={(event) => setAt(indexAt(event))}
-        onMouseLeave={() => setAt(null)}
+        onMouseMove={(event) => setSelected(indexAt(event))}
+        onMouseLeave={() => setSelected(null)}
         onClick={(event) => open(indexAt(event))}
         onKeyDown={onKeyDown}
-        onBlur={() => setAt(null)}
+        onBlur={() => setSelected(null)}
       />
       <p class="pointed" aria-live="polite">
         {cell === undefined ? ' ' : describe(cell)}
@@ -118,23 +114,29 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
 
 function describe({ user, state, share, client, isHostile }: Cell): string {
   if (user === '') return 'a user without labels';
-  const by = client === '' ? '' : `, ${client}`;
-  return `${userName(user)}${isHostile ? ' (hostile)' : ''}: ${state}${state === 'training' && share > 0 ? ` ${percent(share)}` : ''}${by}`;
+  let text = userName(user);
+  if (isHostile) text += ' (hostile)';
+  text += `: ${state}`;
+  if (state === 'training' && share > 0) text += ` ${percent(share)}`;
+  if (client !== '') text += `, ${client}`;
+  return text;
 }
 
+/** Count the cells of each state that occurs, in the usual order of the states. */
 export function countsOf(cells: readonly Cell[]): readonly (readonly [UserState, number])[] {
   const counts = new Map<UserState, number>();
   for (const { state } of cells) counts.set(state, (counts.get(state) ?? 0) + 1);
   return USER_STATES.flatMap((state) => (counts.has(state) ? [[state, counts.get(state)!] as const] : []));
 }
 
+/** Paint the cells. That of a training user fills from the bottom, and the `selected` one gets a frame. */
 function draw(
   canvas: HTMLCanvasElement,
   cells: readonly Cell[],
   grid: Grid,
   width: number,
   height: number,
-  at: number | null,
+  selected: number | null,
 ): void {
   const ratio = devicePixelRatio;
   if (canvas.width !== Math.round(width * ratio) || canvas.height !== Math.round(height * ratio)) {
@@ -143,13 +145,14 @@ function draw(
   }
   const style = getComputedStyle(canvas);
   const colours = new Map(USER_STATES.map((state) => [state, style.getPropertyValue(`--user-${state}`)]));
-  const [ink, track] = [style.getPropertyValue('--text'), style.getPropertyValue('--user-assigned')];
+  const ink = style.getPropertyValue('--text');
+  const track = style.getPropertyValue('--user-assigned');
   const card = style.getPropertyValue('--card');
   const context = canvas.getContext('2d')!;
   context.setTransform(ratio, 0, 0, ratio, 0, 0);
   context.clearRect(0, 0, width, height);
   const { columns, side, gap } = grid;
-  const radius = side > 9 ? 4 : 0;
+  const radius = side > SMALL_SIDE ? 4 : 0;
   let filled = '';
   for (const [index, { state, share, isHostile }] of cells.entries()) {
     const x = (index % columns) * (side + gap);
@@ -178,7 +181,7 @@ function draw(
       context.lineWidth = 1;
       context.stroke();
     }
-    if (index === at) {
+    if (index === selected) {
       context.strokeStyle = ink;
       context.lineWidth = 2;
       context.strokeRect(x + 0.5, y + 0.5, side - 1, side - 1);

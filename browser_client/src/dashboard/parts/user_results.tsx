@@ -1,4 +1,4 @@
-/** The accuracy for each user before and after the run: its distribution, and the users with the lowest accuracy. */
+/** The cards that show how a run has changed the accuracy for its users. runs/user_results.ts computes the figures. */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
 import { sleep } from '../../objects/requests';
@@ -6,10 +6,11 @@ import type { ClassResults } from '../../runs/details';
 import type { RunView } from '../../runs/run_view';
 import { needsMeasurement, summaryOf, userResults } from '../../runs/user_results';
 import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/generated/results';
-import { type Loadable, useLoaded, useRunName } from '../context';
+import { useRunName } from '../context';
 import { counted, percent, quantity, signedPoints } from '../format';
+import { type Loadable, useLoaded } from '../loading';
 import type { OpenRun } from '../model';
-import { AccuracyRow, GotBetter } from './classes';
+import { AccuracyRow, GotBetter } from './accuracy_change';
 import { Card, ExternalText, Link, ReservedCards } from './elements';
 import { Table } from './tables';
 
@@ -95,7 +96,8 @@ function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
       <Histogram summary={summary} />
       <Table label="Means and spread" head={[{ text: null }, 'Base', `Round ${summary.round}`, 'Points']}>
         {ROWS.map(([key, name]) => {
-          const [first, last] = [before[key] as number, after[key] as number];
+          const first = before[key] as number;
+          const last = after[key] as number;
           return (
             <tr key={key}>
               <th
@@ -117,7 +119,8 @@ function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
 
 /** The number of users in each range of accuracy. Each range has a bar for the base model and one for the newest. */
 function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
-  const [before, after] = [summary.before.histogram, summary.after.histogram];
+  const before = summary.before.histogram;
+  const after = summary.after.histogram;
   const most = Math.max(...before, ...after);
   const bar = (count: number, kind: string): JSX.Element => (
     <i class={kind} style={{ height: `${(100 * count) / most}%` }}>
@@ -127,9 +130,12 @@ function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
   return (
     <figure class="accuracies">
       <div class="histogram" role="img" aria-label="Number of users by accuracy; the table has the means">
-        {after.map((count, at) => (
-          <span key={at} title={`${10 * at} to ${10 * (at + 1)}%: ${before[at]} users before, ${count} after`}>
-            {bar(before[at]!, 'before')}
+        {after.map((count, index) => (
+          <span
+            key={index}
+            title={`${10 * index} to ${10 * (index + 1)}%: ${before[index]} users before, ${count} after`}
+          >
+            {bar(before[index]!, 'before')}
             {bar(count, 'after')}
           </span>
         ))}

@@ -1,8 +1,12 @@
-/** What the visitors of a run report. */
+/**
+ * Shows what a website's visitors report about a run's model. Single rounds have few examples, so scores are given for
+ * pools of neighbouring rounds (runs/visitors.ts).
+ */
 import type { JSX } from 'preact';
 import type { RunView } from '../../runs/run_view';
+import type { Pool } from '../../runs/visitors';
 import { nounFor, percent, poolText } from '../format';
-import { LineChart } from './charts';
+import { type Curve, LineChart } from './charts';
 import { Figure } from './elements';
 
 /** Show the counts of a round, or of the whole run. */
@@ -16,15 +20,24 @@ export function VisitorCounts({ view: { visitors }, round }: { view: RunView; ro
 /** Show how often the model was right around a round, or lately. */
 export function VisitorScore({ view, round }: { view: RunView; round?: number }): JSX.Element | null {
   const pools = view.visitors?.pools ?? [];
-  const pool = round === undefined ? pools.at(-1) : pools.find(({ first, last }) => first <= round && round <= last);
+  const pool = round === undefined ? pools.at(-1) : poolWith(round, pools);
   if (pool === undefined) return null;
   return (
     <Figure value={percent(pool.right / pool.count)} label={`right on ${poolText(view, pool)}, as visitors report`} />
   );
 }
 
+function poolWith(round: number, pools: readonly Pool[]): Pool | undefined {
+  return pools.find(({ first, last }) => first <= round && round <= last);
+}
+
+/** Return the share of right predictions at the last round of each pool. A run without visitors has no points. */
+export function reportedPoints({ visitors }: RunView): Curve['points'] {
+  return visitors?.pools.map(({ last, right, count }) => [last, right / count]) ?? [];
+}
+
 export function VisitorCurve({ view }: { view: RunView }): JSX.Element {
-  const points = view.visitors!.pools.map(({ last, right, count }) => [last, right / count] as const);
+  const points = reportedPoints(view);
   return (
     <LineChart
       title="Right on examples that the model had not seen"

@@ -1,43 +1,40 @@
-/** What a run trains, on which data, and what that costs. */
+/** The card "About this run" on a run's page: a short list of facts, such as its model, its data and its traffic. */
 import { Fragment, type JSX } from 'preact';
-import { visitorBytes } from '../../runs/cost';
 import { displayName } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
 import type { RunView } from '../../runs/run_view';
 import { settingsOf } from '../../runs/settings_table';
+import { TOKENIZER } from '../../schemas/generated/constants';
 import type { Manifest } from '../../schemas/generated/manifest';
-import { runStartOf, useManifest } from '../context';
 import { byteSize, capital, modelText, percent, quantity, shortList } from '../format';
 import { thingsOf } from '../metric';
 import type { OpenRun } from '../model';
 import { Card, ExternalText } from '../parts/elements';
+import { runStartOf, useManifest } from '../run_objects';
+import { strategyText, wordingOf } from '../wording';
 
 /** With more classes than this, the first few say nothing about the data. */
 const MAX_NAMED_CLASSES = 100;
 const SHOWN_CLASSES = 4;
-const STRATEGY_TEXTS = new Map([
-  ['fedavg', 'Federated averaging'],
-  ['class-sums', 'Class sums'],
-]);
 
 export function About({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
   const { has, cost } = view;
   const { value: manifest } = useManifest(run);
   const settings = settingsOf(runStartOf(run));
-  const noise = Number(settings.get('labelling.error_rate') ?? 0);
-  const strategy = settings.get('strategy') ?? '';
+  const errorRate = Number(settings.get('labelling.error_rate') ?? 0);
   const hasRounds = cost.rounds.size > 0;
+  // Own code has no manifest. Its task type then says what the model is.
+  const mayLackManifest = !has.labels || view.kind === 'code';
+  // A fact without a text is left out.
   const facts = {
-    Model: manifest ? modelText(manifest.name) : (!has.labels || view.kind === 'code') && has.subject,
+    Model: manifest ? modelText(manifest.name) : mayLackManifest && has.subject,
     Data: dataText(view, manifest),
-    Labels: noise > 0 ? `${percent(noise)} wrong on purpose` : settings.get('labelling.model'),
-    Strategy: STRATEGY_TEXTS.get(strategy) ?? strategy,
-    Download: has.visitors && manifest && downloadText(view, manifest),
-    Updates:
-      hasRounds &&
-      `${byteSize(cost.total.bytes_up)} up and ${byteSize(cost.total.bytes_down)} down, in ${quantity(cost.rounds.size, 'rounds')}`,
-    Time: hasRounds && !has.visitors && timeText(view),
+    Labels: errorRate > 0 ? `${percent(errorRate)} wrong on purpose` : settings.get('labelling.model'),
+    Strategy: strategyText(settings.get('strategy') ?? ''),
+    Download: view.visitors && manifest && downloadText(view.visitors.totals.size, manifest),
+    Updates: hasRounds && trafficText(view),
+    Time: hasRounds && has.pace && timeText(view),
   };
   return (
     <Card title="About this run" id="subject">
@@ -59,25 +56,34 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
 }
 
 function dataText(view: RunView, manifest: Manifest | null): string {
-  const data = `${capital(thingsOf(view.kind))} ${ownersText(view)}`;
+  const data = `${capital(thingsOf(view.kind))} ${wordingOf(view.has).owners(view.users)}`;
   if (manifest === null || !view.has.named_classes) return data;
   const { classes } = manifest.model;
   if (classes.length > MAX_NAMED_CLASSES) return `${data} (${quantity(classes.length, 'classes')})`;
   return `${data} (${shortList(classes.map(displayName), SHOWN_CLASSES)})`;
 }
 
-function ownersText({ has, users }: RunView): string {
-  if (has.visitors) return 'that visitors keep';
-  return has.labels ? `of ${quantity(users, 'users')}` : `that stay at ${quantity(users, 'sites')}`;
+function trafficText({ cost: { total, rounds } }: RunView): string {
+  return `${byteSize(total.bytes_up)} up and ${byteSize(total.bytes_down)} down, in ${quantity(rounds.size, 'rounds')}`;
 }
 
-function downloadText({ visitors }: RunView, manifest: Manifest): string {
+/** Rough size of the compressed engine and scripts in a browser without a GPU. */
+const ENGINE_BYTES = 4e6;
+
+/**
+ * Estimate what a visitor downloads once, before its first prediction. That is far more than the cost of the rounds.
+ */
+export function visitorBytes({ engines, files }: Manifest): number {
+  const filesOfEngine = engines['step'] ?? Object.keys(files);
+  const roles = new Set([...filesOfEngine, 'trainable', TOKENIZER]);
+  return [...roles].reduce((bytes, role) => bytes + (files[role]?.size ?? 0), ENGINE_BYTES);
+}
+
+function downloadText(visitors: number, manifest: Manifest): string {
   const bytes = visitorBytes(manifest);
-  const each = `About ${byteSize(bytes)} for each visitor who tries the model`;
-  const count = visitors!.totals.size;
-  return count > 1
-    ? `${each}, so ${byteSize(count * bytes)} for the ${quantity(count, 'visitors')} who answered`
-    : each;
+  const perVisitor = `About ${byteSize(bytes)} for each visitor who tries the model`;
+  if (visitors <= 1) return perVisitor;
+  return `${perVisitor}, so ${byteSize(visitors * bytes)} for the ${quantity(visitors, 'visitors')} who answered`;
 }
 
 function timeText({ cost, simulated, has }: RunView): string {

@@ -1,10 +1,12 @@
-/** The table of a run's clients. */
+/** The table of a run's clients, which are the tabs and processes that train. The page calls them devices. */
 import type { JSX } from 'preact';
-import type { RunView } from '../../runs/run_view';
+import type { ClientLine } from '../../gateway/api';
+import type { RunClient, RunView } from '../../runs/run_view';
 import { useModel } from '../context';
-import { currentTask, NONE, quantity, toDecimals } from '../format';
+import { NONE, quantity, toDecimals } from '../format';
 import { Card, ExternalText } from '../parts/elements';
 import { Table, useFirstRows } from '../parts/tables';
+import { currentTask } from '../user_states';
 
 /** Number of clients to show at first. */
 const MAX_CLIENTS = 100;
@@ -16,7 +18,9 @@ const MAX_CLIENTS = 100;
 export function Clients({ view }: { view: RunView }): JSX.Element | null {
   const connected = new Map(useModel().clients?.map((line) => [line.client, line]));
   const names = new Set([...view.clients.keys(), ...(view.finished_at === null ? connected.keys() : [])]);
-  const rows = [...names].sort().map((name) => ({ name, seen: view.clients.get(name), line: connected.get(name) }));
+  const rows = [...names]
+    .sort()
+    .map((name) => ({ name, inRun: view.clients.get(name), connection: connected.get(name) }));
   const [shown, more] = useFirstRows(rows, MAX_CLIENTS, 'devices');
   if (rows.length === 0) return null;
   const speed = {
@@ -26,25 +30,33 @@ export function Clients({ view }: { view: RunView }): JSX.Element | null {
   return (
     <Card title="Devices" id="clients" aside={<span class="soft">{rows.length}</span>}>
       <Table label="Devices" isTall head={['Device', 'Updates', view.has.user_figures && speed, 'Current tasks']}>
-        {shown.map(({ name, seen, line }) => (
+        {shown.map(({ name, inRun, connection }) => (
           <tr key={name}>
             <th scope="row">
               <ExternalText>{name}</ExternalText>
               <small>
-                <ExternalText>{seen?.engine || line?.engine || 'connected'}</ExternalText>
+                <ExternalText>{inRun?.engine || connection?.engine || 'connected'}</ExternalText>
               </small>
             </th>
-            <td>{seen?.updates ?? 0}</td>
-            {view.has.user_figures && (
-              <td>
-                {seen !== undefined && seen.train_s > 0 ? toDecimals(seen.trained_images / seen.train_s, 0) : NONE}
-              </td>
-            )}
-            <td>{(seen && currentTask(view, seen)) || (line === undefined ? NONE : quantity(line.leases, 'tasks'))}</td>
+            <td>{inRun?.updates ?? 0}</td>
+            {view.has.user_figures && <td>{speedText(inRun)}</td>}
+            <td>{tasksText(view, inRun, connection)}</td>
           </tr>
         ))}
       </Table>
       {more}
     </Card>
   );
+}
+
+function speedText(client: RunClient | undefined): string {
+  if (client === undefined || client.train_s <= 0) return NONE;
+  return toDecimals(client.trained_images / client.train_s, 0);
+}
+
+/** Describe a client's task in this run, or else count the tasks that it holds at the gateway. */
+function tasksText(view: RunView, inRun: RunClient | undefined, connection: ClientLine | undefined): string {
+  const task = inRun && currentTask(view, inRun);
+  if (task) return task;
+  return connection === undefined ? NONE : quantity(connection.leases, 'tasks');
 }

@@ -20,6 +20,7 @@ export interface Commands {
 /** Removes the answer to the page's last command, which another card may show. */
 let dismissLastAnswer = (): void => undefined;
 
+/** Return the means to send commands from one card of a page. Only the card that sent the last one has an answer. */
 export function useCommands({ feed, playback }: OpenRun): Commands {
   const model = useModel();
   const [answer, setAnswer] = useState<Commands['answer']>(null);

@@ -6,11 +6,13 @@ import { absentHelpers } from '../../runs/privacy';
 import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
 import type { RunView } from '../../runs/run_view';
 import { useModel, useRunName } from '../context';
-import { counted, endReason, quantity } from '../format';
+import { counted, quantity } from '../format';
 import type { OpenRun } from '../model';
 import { Bar, Card, ExternalText, Link } from '../parts/elements';
 import { UserGrid } from '../parts/user_grid';
+import { endReason } from './progress_text';
 
+/** The card on a run's page. `round` is null until the first round is planned. */
 export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
   const name = useRunName();
   const { view } = run.playback;
@@ -63,7 +65,8 @@ function beforeRounds(view: RunView): string {
 export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
   const now = useModel().timeOf(run.playback);
   const received = countedUpdates(round);
-  const left = round.ended_at === null && round.has.labels ? timeLeft(run.playback.view, now).round : null;
+  const isForeseeable = round.ended_at === null && round.has.labels;
+  const left = isForeseeable ? timeLeft(run.playback.view, now).round : null;
   // The pages of the run and of the round give the reason further up.
   const hasFailed = round.failed && !round.isDropped;
   const rejected = rejectedTasks(round).length;
@@ -87,15 +90,17 @@ export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }
         {round.ended !== '' && !hasFailed && (
           <>
             {round.isDropped ? ' · dropped: ' : ' · closed: '}
-            <ExternalText>
-              {round.ended === 'all' && !round.has.labels && received < round.users
-                ? 'no further update was awaited'
-                : endReason(round.ended)}
-            </ExternalText>
+            <ExternalText>{endText(round, received)}</ExternalText>
             {round.leavesLate && (round.missing ?? 0) > 0 && `, ${quantity(round.missing!, 'tasks')} still open`}
           </>
         )}
       </p>
     </>
   );
+}
+
+function endText(round: RoundView, received: number): string {
+  // A round of sites also closes for the reason `all` if it has excused the missing ones.
+  const lacksUpdates = round.ended === 'all' && !round.has.labels && received < round.users;
+  return lacksUpdates ? 'no further update was awaited' : endReason(round.ended);
 }

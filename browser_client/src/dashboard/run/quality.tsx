@@ -1,19 +1,25 @@
-/** How good a run's model is: one leading figure beside its alternatives, its curve, and a row of lesser figures. */
+/**
+ * The card that says how good a run's model is. It shows one leading figure beside simple alternatives to the model, a
+ * learning curve, and a row of lesser figures. readings.ts chooses the figures.
+ */
 import type { JSX } from 'preact';
 import { keptRounds, resultOf } from '../../runs/best';
+import { hasEvaluations } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
 import { epsilonSoFar } from '../../runs/privacy';
 import { roundsDone, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
-import { asSentence, capital, roundsText } from '../format';
+import { asSentence, capital } from '../format';
 import { errorText, shownChange, toneOf } from '../metric';
 import type { OpenRun } from '../model';
 import { Change } from '../parts/change';
-import { Curves } from '../parts/charts';
 import { ExternalText, Figure } from '../parts/elements';
+import { Curves } from '../parts/learning_curves';
 import { VisitorCounts, VisitorCurve } from '../parts/visitors';
+import { wordingOf } from '../wording';
 import { useBaseName } from './base_name';
+import { roundsText } from './progress_text';
 import { type Reading, readingsOf } from './readings';
 
 export function Quality({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element {
@@ -21,7 +27,8 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
   const baseName = useBaseName(run);
   const [first, ...others] = readingsOf(view, details, baseName);
   const isScored = view.base !== null;
-  const hasCurve = !view.has.fit && (isScored ? roundsDone(view) > 0 : (view.visitors?.pools.length ?? 0) > 1);
+  const hasCurve = view.has.interim_models && hasTwoScores(view);
+  const awaitsFirstVisitor = view.visitors?.totals.size === 0;
   return (
     <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={hasCurve}>
       {first === undefined ? <NoScore run={run} /> : <Verdict view={view} reading={first} />}
@@ -30,12 +37,19 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
         {others.map(({ metric, label, value, alternatives: [strongest] }) => (
           <Change key={label} {...{ metric, label, value }} before={strongest?.value} against={strongest?.name} />
         ))}
-        {!view.has.fit && view.visitors?.totals.size !== 0 && <Counts view={view} />}
+        {view.has.interim_models && !awaitsFirstVisitor && <Counts view={view} />}
       </dl>
     </section>
   );
 }
 
+/** Return whether there is enough for a curve, from evaluations or else from what visitors report. */
+function hasTwoScores(view: RunView): boolean {
+  if (view.base !== null) return roundsDone(view) > 0;
+  return (view.visitors?.pools.length ?? 0) > 1;
+}
+
+/** The leading figure, with a bar for the model and one for each alternative. */
 function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.Element {
   const { metric, value, label, model, alternatives } = reading;
   const rows = [{ name: model, value }, ...alternatives];
@@ -64,11 +78,10 @@ function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.El
 }
 
 function titleOf(view: RunView): string {
-  if (view.has.fit) return 'The fitted model';
   const round = keptRounds(view).at(-1)?.round;
   if (round === undefined) return 'The model, as visitors found it';
   if (round === view.visitors?.shared_round) return 'The model on your pages';
-  return round === 0 ? 'The model before training' : `The model after round ${round}`;
+  return wordingOf(view.has).modelTitle(round);
 }
 
 /** Say how far the model is from its strongest alternative. */
@@ -80,22 +93,22 @@ function Margin({ reading: { metric, value, alternatives } }: { reading: Reading
     .text(Math.abs(change))
     .replace('%', ' points')
     .replace(/^1 points/, '1 point');
+  const direction = change > 0 ? 'above' : 'below';
   return (
     <p class="margin">
-      <b data-tone={toneOf(metric, change)}>
-        {change === 0 ? 'The same as' : `${size} ${change > 0 ? 'above' : 'below'}`}
-      </b>{' '}
+      <b data-tone={toneOf(metric, change)}>{change === 0 ? 'The same as' : `${size} ${direction}`}</b>{' '}
       <ExternalText>{strongest.name}</ExternalText>
     </p>
   );
 }
 
+/** The figures that say what the score rests on, and what it has cost. */
 function Counts({ view }: { view: RunView }): JSX.Element {
   const shown = keptRounds(view).at(-1);
   const pooled = shown && view.pooled.get(shown.round);
   const rounds = [...view.rounds.values()];
   const trained = rounds.reduce((sum, round) => sum + round.trained_images, 0);
-  const usual = view.has.visitors ? null : usualSeconds(rounds);
+  const usual = view.has.pace ? usualSeconds(rounds) : null;
   const spent = view.has.budget ? epsilonSoFar(view) : null;
   return (
     <>
@@ -131,7 +144,7 @@ function whyNoScore({ playback }: OpenRun): string {
   const { has, finished_at } = playback.view;
   const failure = playback.latestData('fedbus.evaluation.failed');
   if (failure) return `${asSentence(failure.reason)} Training does not need scores.`;
-  if (has.visitors && !has.held_out) {
+  if (!hasEvaluations(has)) {
     const reports = has.classes && has.user_figures ? 'Visitors report how often the model is right. ' : '';
     return `${reports}For a score of your own, start a run with held-out examples (--held-out).`;
   }

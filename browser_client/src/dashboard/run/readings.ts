@@ -1,6 +1,9 @@
 /**
- * Choose the figures that say how good a run's model is, each with the simple alternatives that the run has measured.
- * The first one leads the page. Where the accuracy says little, as with a rare class, another one comes first.
+ * Chooses the figures that say how good a run's model is.
+ *
+ * A reading is one such figure, with the simple alternatives that the run has measured: the base model, always guessing
+ * the most frequent class, or a site that trains alone. The first reading leads the page. That is usually the accuracy,
+ * but another one comes first where the accuracy says little, as with a rare class.
  */
 import {
   areComparable,
@@ -18,16 +21,18 @@ import {
   type MeasuredClass,
   measuredClasses,
   rareClasses,
-  sum,
 } from '../../runs/class_measures';
+import { hasBestRound } from '../../runs/contents';
 import { type ClassMeasure, isNamed, valueIn } from '../../runs/criterion';
 import { changes, type ClassResults, displayName } from '../../runs/details';
 import { userCurves } from '../../runs/real_users';
 import type { RunView } from '../../runs/run_view';
+import { sum } from '../../runs/statistics';
 import type { Pool } from '../../runs/visitors';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { counted, percent, poolText, quantity, roundName, roundRange } from '../format';
 import { fitCriterion, measuredOn, type Metric, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
+import { wordingOf } from '../wording';
 
 export interface Alternative {
   /** For the middle of a sentence: "the base model". */
@@ -46,6 +51,9 @@ export interface Reading {
   readonly alternatives: readonly Alternative[];
 }
 
+/**
+ * What readings are taken from. `shown` is the model that the page is about, and `details` are its results by class.
+ */
 interface Evidence {
   readonly view: RunView;
   readonly shown: ScoredRound;
@@ -61,12 +69,13 @@ const MAX_NAMED_MEANS = 2;
 /** Most classes with figures of their own. More would push the other figures out of their row. */
 const MAX_NAMED_CLASSES = 3;
 
+/** Return the readings of the newest or the shared model, the most important one first. */
 export function readingsOf(view: RunView, details: ClassResults | null, baseName: string): Reading[] {
   const shown = keptRounds(view).at(-1);
   if (shown === undefined) return ofVisitors(view);
   const evidence = { view, shown, details, baseName };
   const read = (criterion: string): Reading[] => ofCriterion(evidence, criterion);
-  if (view.has.fit) return read(fitCriterion(view.has));
+  if (view.has.coefficients) return read(fitCriterion(view.has));
   const [main, ...others] = reportedCriteria(view);
   const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== view.best_by);
   return [
@@ -84,15 +93,16 @@ function reading(
   measured: Pick<Reading, 'metric' | 'value' | 'label'>,
   candidates: readonly { readonly name: string; readonly value: number | null }[],
 ): Reading {
-  const alternatives = candidates.filter((each): each is Alternative => each.value !== null);
+  const alternatives = candidates.filter((candidate): candidate is Alternative => candidate.value !== null);
   const { isLessBetter } = measured.metric;
   if (isLessBetter !== null) alternatives.sort((a, b) => (isLessBetter ? a.value - b.value : b.value - a.value));
-  const trained = view.real_users.size > 0 || view.has.fit ? 'together' : `round ${shown.round}`;
+  const trained = wordingOf(view.has).trainedModel(shown.round);
   return { ...measured, model: shown.round === 0 ? baseName : trained, alternatives };
 }
 
+/** Return whether the base model is a fair alternative. */
 const hasBase = ({ view, shown }: Evidence): boolean =>
-  shown.round > 0 && !view.has.fit && areComparable(view, 0, shown.round);
+  shown.round > 0 && view.has.interim_models && areComparable(view, 0, shown.round);
 
 const alwaysText = (name: string): string => `always “${displayName(name)}”`;
 
@@ -102,6 +112,7 @@ function examplesText({ view, shown, details }: Evidence): string {
   return `held-out ${thingsOf(view.kind)}${count < FEW_EXAMPLES ? ` (only ${count})` : ''}`;
 }
 
+/** Return the reading of a criterion, or none without a value. Sites can give two: their mean, and the pooled value. */
 function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const { view, shown, details, baseName } = evidence;
   const valueOf = (model: ScoredRound): number | null => valueIn(resultOf(view, model), criterion, view.best_by);
@@ -149,7 +160,9 @@ function meanOfSites(
   return { together: mean('together'), alone: mean('alone'), count: sites.length };
 }
 
-/** Return the recall of each leading class, or one mean for many rare classes. A single class also gets its precision. */
+/**
+ * Return the recall of each leading class, or one mean for many rare classes. A single class also gets its precision.
+ */
 function ofClasses(evidence: Evidence): Reading[] {
   const { view, details, baseName } = evidence;
   if (details === null || !view.has.classes) return [];
@@ -161,12 +174,12 @@ function ofClasses(evidence: Evidence): Reading[] {
     ? { name: alwaysText(guess.name), classes: guess.classes }
     : { name: baseName, classes: hasBase(evidence) ? measuredClasses(details, 'base') : [] };
   const things = `held-out ${thingsOf(view.kind)}`;
-  const read = (name: string, measure: ClassMeasure, of: readonly MeasuredClass[]): Reading => {
-    const indices = new Set(of.map(({ index }) => index));
-    const examples = sum(of.map((each) => each.examples));
+  const read = (name: string, measure: ClassMeasure, group: readonly MeasuredClass[]): Reading => {
+    const indices = new Set(group.map(({ index }) => index));
+    const examples = sum(group.map((member) => member.examples));
     const label = `${name} on ${measure === 'recall' ? quantity(examples, things) : `all ${things}`}`;
     const before = meansOf(rival.classes.filter(({ index }) => indices.has(index)))[measure];
-    const measured = { metric: metricBy(measure, view.kind), value: meansOf(of)[measure]!, label };
+    const measured = { metric: metricBy(measure, view.kind), value: meansOf(group)[measure]!, label };
     return reading(evidence, measured, [{ name: rival.name, value: before }]);
   };
   const leading = leadingClasses(classes, view);
@@ -175,19 +188,19 @@ function ofClasses(evidence: Evidence): Reading[] {
     return [read(`mean recall of ${counted(rare.length)} rare classes`, 'recall', rare)];
   }
   const measures: readonly ClassMeasure[] = leading.length === 1 ? ['recall', 'precision'] : ['recall'];
-  return leading.flatMap((each) =>
+  return leading.flatMap((leader) =>
     measures.flatMap((measure) => {
-      const criterion = `${measure}:${each.name}`;
-      return criterion === view.best_by ? [] : read(metricBy(criterion, view.kind).name, measure, [each]);
+      const criterion = `${measure}:${leader.name}`;
+      return criterion === view.best_by ? [] : read(metricBy(criterion, view.kind).name, measure, [leader]);
     }),
   );
 }
 
-/** Return the value of the best model, unless that is the newest. With visitors, only the model of the pages counts. */
+/** Return the value of the best model, if the run chooses one and it is not the newest. */
 function ofEarlierBest(evidence: Evidence): Reading[] {
   const { view, shown } = evidence;
   const best = bestRound(view);
-  if (best === null || best.round === shown.round || view.has.visitors) return [];
+  if (best === null || best.round === shown.round || !hasBestRound(view.has)) return [];
   const value = valueIn(resultOf(view, best), view.best_by, view.best_by);
   const metric = metricBy(view.best_by, view.kind);
   // On the report half, any other round can have a better value.

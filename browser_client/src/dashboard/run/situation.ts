@@ -1,11 +1,16 @@
-/** Decide what the top of a run's page says: whether the run works, and what its owner has to do. */
+/**
+ * Decides what the top of a run's page says about the run's situation. status.tsx draws it.
+ *
+ * "Pages" in these texts are the web pages that embed the model of a run with visitors.
+ */
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
 import { absentHelpers } from '../../runs/privacy';
 import { problemOf } from '../../runs/real_users';
 import { currentRound, roundsDone, type RunView } from '../../runs/run_view';
 import { secondsBetween } from '../../runs/timing';
-import { asSentence, capital, modelName, quantity, shortList, statusText } from '../format';
+import { asSentence, capital, modelName, NAMES_IN_A_LINE, quantity, shortList } from '../format';
+import { statusText } from './progress_text';
 
 export interface Situation {
   readonly tone: 'working' | 'waiting' | 'done' | 'stopped' | 'failed';
@@ -32,6 +37,7 @@ const QUIET_MS = 30_000;
 /** Milliseconds without an event after which the page no longer claims that all is well. An agent may be down. */
 const SILENT_MS = 120_000;
 
+/** Return how the run has ended, or its first obstacle, or else what comes next. */
 export function situationOf(view: RunView, presence: Presence): Situation {
   if (view.finished_at !== null) return ending(view);
   const title = capital(statusText(view, currentRound(view)));
@@ -55,7 +61,12 @@ export function situationOf(view: RunView, presence: Presence): Situation {
   }
   const troubles = siteTroubles(view, presence);
   if (troubles.length > 0) {
-    return { tone: 'waiting', title, text: `Check the sites: ${shortList(troubles, 3)}.`, step: 'see-sites' };
+    return {
+      tone: 'waiting',
+      title,
+      text: `Check the sites: ${shortList(troubles, NAMES_IN_A_LINE)}.`,
+      step: 'see-sites',
+    };
   }
   return { tone: 'working', title, text: outlook(view, presence) };
 }
@@ -74,6 +85,7 @@ export function heldBackText({ visitors }: RunView): string {
   }
 }
 
+/** Return whether a round of simulated users is open, but no client is there to train them. */
 function lacksDevice(view: RunView, { now, devices }: Presence): boolean {
   const isRoundOpen = currentRound(view)?.ended_at === null;
   if (!isRoundOpen || !view.has.labels || view.simulated !== null) return false;
@@ -94,17 +106,17 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
 /** Say what comes next in a run without a known obstacle. */
 function outlook(view: RunView, { now, sites }: Presence): string {
   const ago = (time: string): string => `${duration(Math.max(0, now - Date.parse(time)) / 1_000)} ago`;
-  if (view.has.visitors && currentRound(view)?.ended_at === null) {
+  if (view.has.places && currentRound(view)?.ended_at === null) {
     const answered = [...view.rounds.values()].flatMap(({ counted_at }) => counted_at ?? []).at(-1);
     return `There is nothing to do.${answered ? ` The last answer came ${ago(answered)}.` : ''}`;
   }
   if (now - Date.parse(view.last_at!) > SILENT_MS) {
     return `The last event was ${ago(view.last_at!)}. To see what the run waits for: fedbus watch ${view.run}`;
   }
-  if (view.has.fit) return 'The report appears here when the model has converged, usually within ten rounds.';
+  if (view.has.coefficients) return 'The report appears here when the model has converged, usually within ten rounds.';
   const started = `There is nothing to do. The run began ${ago(view.started_at!)}`;
-  // Nobody knows when visitors come, or whether a site of unknown connection is there.
-  const isPredictable = !view.has.visitors && [...view.real_users.keys()].every((site) => sites.has(site));
+  // Nobody knows whether a site of unknown connection is there.
+  const isPredictable = view.has.pace && [...view.real_users.keys()].every((site) => sites.has(site));
   const left = isPredictable ? timeLeft(view, now).run : null;
   if (left === null) return `${started}.`;
   return `${started}, and has ${view.has_stop_rule ? 'at most ' : ''}${about(left)} to go.`;
@@ -116,14 +128,15 @@ function ending(view: RunView): Situation {
   if (view.status === 'failed') {
     return { tone: 'failed', title: `The run failed ${after}`, text: view.reason, step: 'try-again' };
   }
-  const hasModel = done > 0 && (view.status === 'completed' || !view.has.fit);
+  const hasModel = done > 0 && (view.status === 'completed' || view.has.interim_models);
   const step = hasModel ? 'download' : 'try-again';
   if (view.status === 'cancelled') {
     return { tone: 'stopped', title: `The run was cancelled ${after}`, text: view.reason, step };
   }
   const took = formatSeconds(secondsBetween(view.started_at, view.finished_at)!);
-  // The reason of a fit only repeats the title.
-  const sentences = view.reason === '' || view.has.fit ? [] : [asSentence(view.reason)];
+  const sentences = [];
+  // A run without interim models is complete when it has converged, so its reason would only repeat the title.
+  if (view.reason !== '' && view.has.interim_models) sentences.push(asSentence(view.reason));
   sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);
   if (view.has_stop_rule && view.base_halves !== null) {
     sentences.push('The result is measured on the report half: the held-out examples that took no part in stopping.');

@@ -1,5 +1,6 @@
-/** The top of a run's page: its name, whether it works, and the button for the next step. */
+/** The top of a run's page, which says whether the run works and offers the next step. situation.ts decides on both. */
 import type { ComponentChildren, JSX } from 'preact';
+import { hasForm } from '../../runs/contents';
 import { useModel, useRunName } from '../context';
 import { quantity, runTime } from '../format';
 import type { OpenRun } from '../model';
@@ -8,7 +9,7 @@ import { Chip, ExternalText, Heading, Link, Problem } from '../parts/elements';
 import { ManageRun } from '../parts/manage_run';
 import { MaskedChip } from '../parts/privacy';
 import { ReplayButton } from '../parts/scrubber';
-import { useConnections } from '../parts/sites';
+import { useConnections } from '../parts/site_connections';
 import { useCommands } from './command';
 import { type Situation, situationOf } from './situation';
 
@@ -16,6 +17,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   const model = useModel();
   const name = useRunName();
   const { view, isLive } = run.playback;
+  // A recording or a replay shows the past, in which nobody can act.
   const isNow = run.feed !== null && isLive;
   const { tone, title, text, step } = situationOf(view, {
     now: isNow ? model.now() : Date.parse(view.last_at!),
@@ -109,16 +111,13 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
       return <Jump to="privacy">Show the helpers</Jump>;
     case 'download':
       return <ModelDownload run={run} />;
-    case 'try-again': {
-      const hasForm = model.hasRole('admin') && view.has.labels && !view.has.fit;
+    case 'try-again':
+      if (!model.hasRole('admin') || !hasForm(view.has)) return null;
       return (
-        hasForm && (
-          <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>
-            Start again
-          </Link>
-        )
+        <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>
+          Start again
+        </Link>
       );
-    }
     case undefined:
       return null;
   }

@@ -1,4 +1,9 @@
-/** What has become of a round of visitors, and the buttons that use its model or take its answers out. */
+/**
+ * The controls with which an owner undoes rounds of a run that shares its model with web pages.
+ *
+ * The owner can give pages any earlier model, or take the answers of a round or of a visitor out of the model.
+ * `view.visitors.choice` (runs/model_choice.ts) records which model pages get, and which ones are held back.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { RoundView } from '../../runs/round_view';
@@ -9,6 +14,7 @@ import { modelName, roundName, shortList } from '../format';
 import { Chip, ExternalText } from '../parts/elements';
 import type { Commands } from './command';
 
+/** The gateway's answer to the last command. */
 export function Answer({ commands: { answer } }: { commands: Commands }): JSX.Element {
   return (
     <div role="status">
@@ -23,6 +29,7 @@ export function Answer({ commands: { answer } }: { commands: Commands }): JSX.El
 
 const removalText = ({ rounds, visitors }: Removal): string => shortList([...rounds.map(roundName), ...visitors], 2);
 
+/** Marks that say what has become of a round's model, and what the round has undone. */
 export function RoundMarks({ view, round: { round } }: { view: RunView; round: RoundView }): JSX.Element {
   const { choice } = view.visitors!;
   const origin = choice.went_back.get(round);
@@ -38,6 +45,7 @@ export function RoundMarks({ view, round: { round } }: { view: RunView; round: R
   );
 }
 
+/** The buttons that use a round's model or take its answers out, as far as that is possible. */
 export function RoundUndo(props: { view: RunView; round: RoundView; commands: Commands }): JSX.Element {
   const { view, commands } = props;
   const { round, model } = props.round;
@@ -55,6 +63,7 @@ export function RoundUndo(props: { view: RunView; round: RoundView; commands: Co
   );
 }
 
+/** A button that gives pages the model of a round. It asks first if that could do harm. */
 export function UseModel(props: { view: RunView; round: number; commands: Commands; children: string }): JSX.Element {
   const { view, round, commands, children } = props;
   const [doubts, setDoubts] = useState<readonly string[]>([]);
@@ -120,6 +129,7 @@ function UseAnyway({ round, doubts, onUse, onClose }: UseAnywayProps): JSX.Eleme
   );
 }
 
+/** A button that takes the answers of some rounds or visitors out of the model. */
 export function TakeOut({ part, commands }: { part: Partial<Removal>; commands: Commands }): JSX.Element {
   return (
     <button

@@ -1,4 +1,7 @@
-/** What each visitor has reported, and with class sums the button that takes its answers out. */
+/**
+ * The table of a run's visitors, with what each has reported. If the model is solved from sums, an administrator can
+ * take a visitor's answers out of it here.
+ */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { RunView } from '../../runs/run_view';
@@ -57,17 +60,24 @@ export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
   );
 }
 
+/** Return a row for each visitor, those with the most corrections first. */
 function rowsOf(view: RunView) {
   const { choice, removable, totals } = view.visitors!;
-  const inOpenRound = view.has.sums && choice.open !== null ? visitorsIn(view, choice.open) : [];
-  const inside = new Set(inOpenRound);
-  const outside = new Set<string>();
+  // Only sums can be subtracted again.
+  const inOpenRound = !view.has.training_steps && choice.open !== null ? visitorsIn(view, choice.open) : [];
+  const inModel = new Set(inOpenRound);
+  const takenOut = new Set<string>();
   for (const [round, gone] of removable) {
-    for (const visitor of visitorsIn(view, round)) (gone.has(visitor) ? outside : inside).add(visitor);
+    for (const visitor of visitorsIn(view, round)) {
+      if (gone.has(visitor)) takenOut.add(visitor);
+      else inModel.add(visitor);
+    }
   }
-  const rows = [...totals].map(([visitor, [examples, corrections]]) => {
-    const isRemovable = inside.has(visitor);
-    return { visitor, examples, corrections, isRemovable, isOut: outside.has(visitor) && !isRemovable };
+  const rows = [...totals].map(([visitor, { judged, corrected }]) => {
+    const isRemovable = inModel.has(visitor);
+    const isOut = takenOut.has(visitor) && !isRemovable;
+    return { visitor, examples: judged, corrections: corrected, isRemovable, isOut };
   });
-  return rows.sort((a, b) => b.corrections - a.corrections).map((row, at) => ({ ...row, rank: at + 1 }));
+  rows.sort((a, b) => b.corrections - a.corrections);
+  return rows.map((row, index) => ({ ...row, rank: index + 1 }));
 }

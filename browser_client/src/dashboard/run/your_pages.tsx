@@ -1,4 +1,7 @@
-/** Which model the pages of a run with visitors get, what it rests on, and the code that embeds it. */
+/**
+ * The card "Your pages", in which the owner of a website controls the model that its visitors get. It names that model,
+ * offers to go back to an earlier one, and has the code that embeds it. runs/model_choice.ts decides on the model.
+ */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { safeRound } from '../../runs/way_back';
@@ -22,7 +25,8 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   // Learning continues from a model that is held back, so the way back leads to the one that pages have.
   const isHeldBack = heldBackText(view) !== '';
   const previous = useMemo(() => safeRound(view, isHeldBack ? choice.round : parent), [view, version]);
-  const targets = new Set(isHeldBack || choice.round > 0 ? [previous, 0] : []);
+  const canGoBack = isHeldBack || choice.round > 0;
+  const targets = new Set(canGoBack ? [previous, 0] : []);
   const buttons = commands.isAllowed && (
     <div class="tools">
       {[...targets].map((round) => (
@@ -61,9 +65,10 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
+/** Say how many answers of visitors, and how many trusted examples of the owner, a model was solved from. */
 function basisText({ answers, trusted, doubted }: HeadCounts): string {
-  const own = trusted > 0 ? ` and ${quantity(trusted, 'trusted examples')}` : '';
-  const basis = `It rests on ${quantity(answers, 'answers')}${own}.`;
+  const ofOwner = trusted > 0 ? ` and ${quantity(trusted, 'trusted examples')}` : '';
+  const basis = `It rests on ${quantity(answers, 'answers')}${ofOwner}.`;
   if (doubted === 0) return basis;
   return `${basis} It leaves out ${quantity(doubted, 'answers')} that the trusted examples contradict.`;
 }

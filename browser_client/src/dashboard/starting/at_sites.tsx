@@ -1,4 +1,7 @@
-/** "Train at sites": lead through the commands, and show which sites have joined. */
+/**
+ * The page "Train at sites", which leads a coordinator through the commands that start a run at institutions with their
+ * own data. Each step is ticked off when the gateway reports its result.
+ */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
 import { isOpen } from '../../gateway/answers';
@@ -29,8 +32,10 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
   const invited = sites.filter(({ state }) => state !== 'revoked');
   const connected = sites.filter(({ state }) => state === 'connected').map(({ site }) => site);
   const started = useStartedRuns();
-  // Each of the first three steps is done once its list has an entry.
-  const current = [invited, connected, started, []].findIndex((list) => list.length === 0) + 1;
+  let current = 4;
+  if (invited.length === 0) current = 1;
+  else if (connected.length === 0) current = 2;
+  else if (started.length === 0) current = 3;
   return (
     <div class="one-column">
       <Heading title="Train at sites" />
@@ -91,7 +96,8 @@ function useStartedRuns(): readonly string[] {
   const earlier = useRef<ReadonlySet<string> | null>(null);
   if (runList === null) return [];
   earlier.current ??= new Set(runList.filter((line) => !isOpen(line)).map(({ run }) => run));
-  return runList.filter((line) => line.is_at_sites && !earlier.current!.has(line.run)).map(({ run }) => run);
+  const atSites = runList.filter((line) => line.is_at_sites).map(({ run }) => run);
+  return atSites.filter((run) => !earlier.current!.has(run));
 }
 
 function Invite(props: { gateway: string; names: string; onChange: (names: string) => void }): JSX.Element {

@@ -1,4 +1,6 @@
-/** Write the coordinator's commands for a run at sites. */
+/**
+ * Writes the shell commands with which a coordinator starts a run at sites, such as hospitals. at_sites.tsx shows them.
+ */
 
 /** The options of `fedbus run start` for what the sites have. All of these models come from sums. */
 const MODELS = {

@@ -1,13 +1,18 @@
-/** "Try it": the form for simulated users. It checks settings while they are typed, and shows the same command. */
+/**
+ * The page "Try it", with the form that starts a run with simulated users. The gateway supplies the fields, checks the
+ * settings while they are typed, and returns the command that would start the same run.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { GatewayError } from '../../gateway/api';
 import { type Checked, flag, list, named, record, text } from '../../schemas/checks';
 import { FormField } from '../../schemas/generated/gateway';
-import { startLoading, useModel } from '../context';
+import { useModel } from '../context';
 import { ChooseData } from '../data/choose_data';
-import { UploadedData, usePreparedData } from '../data/preparation';
+import { UploadedData } from '../data/preparation';
+import { usePreparedData } from '../data/prepared_data';
 import { CopyBlock } from '../embed/copy_block';
+import { startLoading } from '../loading';
 import { Banner, Card, Heading, Problem } from '../parts/elements';
 import { groupTitle } from '../setting_names';
 import { forgetDraft, useDraft } from './drafts';
@@ -37,8 +42,10 @@ const draft = record({ name: text(), settings: named(text()) });
  * Return the values of the form's fields. A draft can have values of other fields, from before the data was read in
  * another way or fedbus was upgraded. The gateway refuses them, and the person could not remove them.
  */
-export const knownSettings = (fields: readonly { readonly name: string }[], values: Values): Values =>
-  Object.fromEntries(fields.flatMap(({ name }) => (Object.hasOwn(values, name) ? [[name, values[name]!]] : [])));
+export function knownSettings(fields: readonly { readonly name: string }[], values: Values): Values {
+  const filled = fields.filter(({ name }) => Object.hasOwn(values, name));
+  return Object.fromEntries(filled.map(({ name }) => [name, values[name]!]));
+}
 
 /**
  * Return a message for the field whose label and value it quotes, as in `“Stop at” 80`, without the label. Returns an
@@ -53,16 +60,18 @@ export const problemAt = (label: string, value: string, message: string): string
  */
 export function TryIt({ like, data, showsAll }: { like: string; data: string; showsAll: boolean }): JSX.Element {
   const model = useModel();
-  const own = usePreparedData(data);
+  const prepared = usePreparedData(data);
   const [loaded, setLoaded] = useState<Form | null>(null);
   const [problem, setProblem] = useState('');
-  const isPrepared = data === '' || (own.state?.is_prepared ?? false);
-  const hasModel = data === '' || (own.state?.model ?? null) !== null;
+  const isPrepared = data === '' || (prepared.state?.is_prepared ?? false);
+  const hasModel = data === '' || (prepared.state?.model ?? null) !== null;
   useEffect(() => {
     // The data may change, and with them the fitting settings.
     setLoaded(null);
     if (!isPrepared) return undefined;
-    const query = data === '' ? (like === '' ? '' : `?like=${encodeURIComponent(like)}`) : `?data=${data}`;
+    let query = '';
+    if (data !== '') query = `?data=${data}`;
+    else if (like !== '') query = `?like=${encodeURIComponent(like)}`;
     return startLoading(
       () => model.callGateway((api) => api.get(`runs/new${query}`, form)),
       (result) => {
@@ -76,31 +85,17 @@ export function TryIt({ like, data, showsAll }: { like: string; data: string; sh
       <Heading title={like === '' ? 'Try it' : `New run based on ${like}`} />
       <Banner role="alert">{problem}</Banner>
       <ChooseData like={like} data={data} />
-      {data !== '' && <UploadedData data={own} />}
+      {data !== '' && <UploadedData data={prepared} />}
       {loaded !== null && <Form {...loaded} like={like} data={data} hasModel={hasModel} showsAll={showsAll} />}
     </div>
   );
 }
 
-function Form(props: {
-  fields: Form['fields'];
-  /** The values that `fedbus demo` chooses for the same data and model. */
-  recommended: Form['recommended'];
-  like: string;
-  data: string;
-  /** False while a model for own data is being built, or if that failed. */
-  hasModel: boolean;
-  showsAll: boolean;
-}): JSX.Element {
-  const { fields, recommended, like, data, hasModel } = props;
+/** Let the gateway check a request whenever the typing pauses. `problem` is a failure that concerns no single field. */
+function useCheck(body: object, hasModel: boolean) {
   const model = useModel();
-  const draftKey = `new-run.${like || data}`;
-  const [{ name, settings: values }, setDraft] = useDraft(draftKey, draft, { name: '', settings: {} });
-  const setValues = (settings: Values): void => setDraft({ name, settings });
   const [result, setResult] = useState<CheckResult | null>(null);
   const [problem, setProblem] = useState('');
-  const [busy, setBusy] = useState(false);
-  const body = { name, like, data, settings: knownSettings(fields, values) };
   const bodyText = JSON.stringify(body);
   useEffect(() => {
     // The last problem was about the previous settings.
@@ -124,6 +119,36 @@ function Form(props: {
       end();
     };
   }, [bodyText, hasModel]);
+  return { result, problem, setProblem };
+}
+
+/** Say in a sentence for each recommended value what it is good for. */
+function benefitsText(recommended: Form['recommended'], fields: Form['fields']): string {
+  const sentences = recommended.map(({ path, value, benefit }) => {
+    const label = fields.find(({ name }) => name === path)?.label ?? path;
+    return `${label} “${value}” ${benefit}.`;
+  });
+  return sentences.join(' ');
+}
+
+function Form(props: {
+  fields: Form['fields'];
+  /** The values that `fedbus demo` chooses for the same data and model. */
+  recommended: Form['recommended'];
+  like: string;
+  data: string;
+  /** False while a model for own data is being built, or if that failed. */
+  hasModel: boolean;
+  showsAll: boolean;
+}): JSX.Element {
+  const { fields, recommended, like, data, hasModel } = props;
+  const model = useModel();
+  const draftKey = `new-run.${like || data}`;
+  const [{ name, settings: values }, setDraft] = useDraft(draftKey, draft, { name: '', settings: {} });
+  const setValues = (settings: Values): void => setDraft({ name, settings });
+  const [busy, setBusy] = useState(false);
+  const body = { name, like, data, settings: knownSettings(fields, values) };
+  const { result, problem, setProblem } = useCheck(body, hasModel);
   const start = async (event: Event): Promise<void> => {
     event.preventDefault();
     setBusy(true);
@@ -155,7 +180,7 @@ function Form(props: {
     const others = Object.entries({ ...values, ...RESETS.strategy }).filter(([name]) => !(name in chosen));
     setValues({ ...Object.fromEntries(others), ...(isWanted ? chosen : {}) });
   };
-  const main = fields.filter(({ name, more }) => !more && !MAIN_FIELDS.includes(name));
+  const common = fields.filter(({ name, more }) => !more && !MAIN_FIELDS.includes(name));
   const advanced = fields.filter(({ more }) => more);
   const hasProblem = (setting: FormField): boolean => problemOf(setting) !== '';
   const names = ['name', ...fields.map((setting) => setting.name)];
@@ -175,14 +200,7 @@ function Form(props: {
               />{' '}
               Train as fedbus demo does (recommended)
             </label>
-            <small id="about-recommended">
-              {recommended
-                .map(
-                  ({ path, value, benefit }) =>
-                    `${fields.find(({ name }) => name === path)?.label ?? path} “${value}” ${benefit}.`,
-                )
-                .join(' ')}
-            </small>
+            <small id="about-recommended">{benefitsText(recommended, fields)}</small>
           </div>
         )}
         {[...otherProblems.map(([, text]) => text), problem].map((text) => (
@@ -212,11 +230,11 @@ function Form(props: {
       <Fold
         title="All settings"
         isOpenAtFirst={props.showsAll}
-        hasProblem={problems.name !== undefined || [...main, ...advanced].some(hasProblem)}
+        hasProblem={problems.name !== undefined || [...common, ...advanced].some(hasProblem)}
       >
         <div class="fields">
           <NameField value={name} problem={problems.name} onChange={(name) => setDraft({ name, settings: values })} />
-          {main.map(row)}
+          {common.map(row)}
         </div>
         {[...new Set(advanced.map(({ group }) => group))].map((group) => (
           <fieldset class="field-group" key={group}>

@@ -1,11 +1,15 @@
-/** "Learn from visitors": ask what the model sorts, into which classes, and on whose page. */
+/**
+ * The form "Learn from visitors", which starts a run whose model the visitors of a website teach. It asks what the
+ * model sorts, into which classes, and on whose page. visitor_progress.tsx takes over once it is sent.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { GatewayApi } from '../../gateway/api';
 import { type Checked, literal, named, record, text } from '../../schemas/checks';
-import { useLoaded, useModel } from '../context';
+import { useModel } from '../context';
 import { CopyBlock } from '../embed/copy_block';
 import { PageFields, problemsOfPage, useOwnersPage } from '../embed/owners_page';
+import { useLoaded } from '../loading';
 import { Card, Heading, Problem } from '../parts/elements';
 import { newRun } from '../route';
 import { forgetDraft, useDraft } from './drafts';
@@ -117,6 +121,7 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
 
 const check = (api: GatewayApi, form: Form) => api.post('visitor-runs/check', form, checkResult);
 
+/** The command that starts the same run. The gateway writes it whenever the typing pauses. */
 function Command({ api, form }: { api: GatewayApi; form: Form }): JSX.Element {
   const [settled, setSettled] = useState(form);
   useEffect(() => {

@@ -1,12 +1,15 @@
-/** Follow the gateway while it builds the model and starts a run with visitors. Then show the code for the page. */
+/**
+ * The page after the form "Learn from visitors". It follows the gateway from building the model to the code that the
+ * owner pastes into a website.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { GatewayApi } from '../../gateway/api';
 import { type Checked, literal, record, text } from '../../schemas/checks';
 import { messageOf } from '../../training/engine';
-import { isLost } from '../context';
 import { EmbedCode } from '../embed/embed_code';
 import { asSentence, capital } from '../format';
+import { isLost } from '../loading';
 import { Banner, Card, Heading, Link } from '../parts/elements';
 import { newRun } from '../route';
 import { stateAt, Step } from './steps';
@@ -96,6 +99,7 @@ const Working = ({ text }: { text: string }): JSX.Element => (
   </p>
 );
 
+/** Poll the gateway until the run has started or failed. */
 function useProgress(api: GatewayApi, run: string): Progress {
   const [progress, setProgress] = useState<Progress>({ phase: 'building', detail: '' });
   useEffect(() => {

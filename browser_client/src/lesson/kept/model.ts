@@ -1,14 +1,18 @@
-/** Opens the model that agents/tools/lesson/kept_model.py has written into this file. */
+/**
+ * Opens the model that a school class has trained. agents/tools/lesson/kept_model.py has embedded it in this page's
+ * HTML file, together with onnxruntime-web, so that it works offline.
+ */
 import * as ort from 'onnxruntime-web/wasm';
 import { fromBase64 } from '../../schemas/bytes';
 import { EngineError, type EngineFiles, fileOf } from '../../training/engine';
 import { targetOf, toImages } from '../../training/image_files';
 import { pixelTable, toPixelValues } from '../../training/kinds/image_classification';
+import { bestGuesses, type Guess } from '../../training/logits';
 import { parseManifest } from '../../training/manifest';
-import { bestGuesses, type Guess } from '../../training/own_examples';
 import { openStepEngine } from '../../training/step_engine';
 
 export interface KeptModel {
+  /** The names of the classes. */
   readonly things: readonly string[];
   /** Return a guess for each thing, the best first. Each call must end before the next one begins. */
   guess(photo: Blob): Promise<readonly Guess[]>;
@@ -32,12 +36,15 @@ export async function openKeptModel(): Promise<KeptModel> {
   ort.env.wasm.numThreads = 1;
   const engine = await openStepEngine(ort, 'wasm', manifest, files);
   await engine.begin(new Float32Array(fileOf(files, 'trainable').buffer), manifest.optimizer.learning_rate);
-  const [target, table] = [targetOf(manifest, model), pixelTable(model.mean, model.std)];
+  const target = targetOf(manifest, model);
+  const table = pixelTable(model.mean, model.std);
   return {
     things: model.classes,
     async guess(photo) {
       const pixels = toPixelValues(await toImages([photo], target, false), table);
-      return bestGuesses(await engine.predict(await engine.features(pixels, 1), 1), model.classes.length);
+      const features = await engine.features(pixels, 1);
+      const logits = await engine.predict(features, 1);
+      return bestGuesses(logits, model.classes.length);
     },
   };
 }

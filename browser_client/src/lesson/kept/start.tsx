@@ -1,10 +1,10 @@
-/** Entry point of the file that keeps a lesson's model: the step "Try" without a server. */
+/** Entry point of the HTML file in which a school class keeps its model. It classifies photos without a server. */
 import '../style.css';
 import './kept.css';
 import { Fragment, type JSX, render } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { messageOf } from '../../training/engine';
-import type { Guess } from '../../training/own_examples';
+import type { Guess } from '../../training/logits';
 import { Bars, PhotoButton } from '../bars';
 import { shrunk } from '../photos';
 import { type KeptModel, openKeptModel } from './model';
@@ -41,9 +41,9 @@ function Trial({ model }: { model: KeptModel }): JSX.Element {
     <>
       <p>
         It knows only these things:{' '}
-        {model.things.map((thing, at) => (
-          <Fragment key={at}>
-            {at > 0 && ', '}
+        {model.things.map((thing, index) => (
+          <Fragment key={index}>
+            {index > 0 && ', '}
             <bdi class="said">{thing}</bdi>
           </Fragment>
         ))}

@@ -1,26 +1,30 @@
 /**
- * A phone with a seat in a lesson: its photos, what the model says to them, and what it tells the lesson.
+ * The state of a pupil's phone in a lesson. screens.tsx draws it.
  *
  * In a lesson, the phones of a school class train one model on photos of a few *things*, which are its classes. The
  * teacher can let some pupils cheat: a *quiet* saboteur trains on wrong labels, and a *loud* one also scales its update.
+ *
+ * A `PhoneView` is what the teacher's laptop says about the lesson, such as its step and its newest model. Whenever the
+ * view or the photos change, the phone converts the photos, lets the model classify them, and reports the counts.
  */
 import type { GatewayError } from '../../gateway/answers';
 import { sleep } from '../../objects/requests';
 import { MAX_PHOTOS, type OwnScore, type PhoneReport, type PhoneView } from '../../schemas/generated/lesson';
 import { messageOf } from '../../training/engine';
-import type { Guess } from '../../training/own_examples';
+import type { Guess } from '../../training/logits';
 import { shrunk } from '../photos';
-import type { Learner } from './learner';
+import type { LessonClient } from './lesson_client';
 import type { Reporter } from './reporter';
 import { forget, keepPhotos, keptPhotos, keptSeat, type KeptSeat, type Photo, photoOf } from './storage';
 
 const RETRY_MS = 3_000;
-/** Only the file with the model's weights is larger. */
+/** A larger download is the file with the model's weights, which is the one that the progress bar follows. */
 const SMALL_BYTES = 2 ** 20;
 const NO_PHOTO = 'That file is not a photo that this phone can read. Take a new one with the camera.';
 
-export type PhoneLearner = Pick<
-  Learner,
+/** The part of the training client that a phone uses. */
+export type PhoneClient = Pick<
+  LessonClient,
   'view' | 'start' | 'pause' | 'reconnect' | 'disconnect' | 'trainOn' | 'shardOf' | 'guess'
 >;
 
@@ -57,9 +61,11 @@ export class Phone {
   isOffline = false;
   /** The share of the model's weights that has arrived. */
   loaded = 0;
+  /** Why the last conversion or prediction failed. */
   #failure = '';
+  /** Why the laptop no longer answers this phone. */
   #refusal = '';
-  #learner: PhoneLearner | null = null;
+  #client: PhoneClient | null = null;
   #converted: Converted | null = null;
   /** What a saboteur has chosen. The teacher's choice limits it. */
   #wish: PhoneView['may_cheat'] = 'quiet';
@@ -69,7 +75,7 @@ export class Phone {
   constructor(
     private readonly seat: KeptSeat,
     private readonly reporter: Pick<Reporter, 'send' | 'doubt' | 'stop'>,
-    private readonly makeLearner: (onChange: () => void) => PhoneLearner,
+    private readonly makeClient: (onChange: () => void) => PhoneClient,
     private readonly onChange: () => void,
   ) {
     this.photos = keptPhotos(seat);
@@ -77,7 +83,7 @@ export class Phone {
 
   /** The number of photos of each thing. */
   get counts(): readonly number[] {
-    return this.view?.things.map((name) => this.photos.filter(({ thing }) => thing === name).length) ?? [];
+    return this.view?.things.map((thing) => this.#countOf(thing)) ?? [];
   }
 
   /** Whether the pupil has scanned the code again, and left the photos in the first tab. */
@@ -85,15 +91,17 @@ export class Phone {
     return this.photos.length === 0 && keptSeat()?.hasPhotos === true && this.deleted === null;
   }
 
+  /** How the phone cheats now: as the pupil wishes, within what the teacher allows or forces. */
   get cheats(): PhoneView['may_cheat'] {
     const allowed = this.view?.may_cheat ?? 'none';
     if (this.view?.is_forced) return allowed;
-    return allowed === 'loud' || this.#wish === 'none' ? this.#wish : allowed;
+    const isWishAllowed = allowed === 'loud' || this.#wish === 'none';
+    return isWishAllowed ? this.#wish : allowed;
   }
 
   /** Whether the page reaches the laptop, but its WebSocket does not. */
   get isBlocked(): boolean {
-    return this.#learner?.view.problem.startsWith('proxy: ') === true && this.deleted === null;
+    return this.#client?.view.problem.startsWith('proxy: ') === true && this.deleted === null;
   }
 
   get score(): OwnScore | null {
@@ -105,53 +113,55 @@ export class Phone {
   /** Why the phone cannot train, or an empty string. */
   get problem(): string {
     if (this.isOffline) return this.#refusal;
-    return this.isStuck ? this.#learner!.view.problem : this.#failure;
+    return this.isStuck ? this.#client!.view.problem : this.#failure;
   }
 
   /** Whether only a reload helps, for example because another tab has taken over the seat. */
   get isStuck(): boolean {
-    return this.#learner?.view.stuck === true && this.deleted === null;
+    return this.#client?.view.stuck === true && this.deleted === null;
   }
 
+  /** Whether the phone is connected, and has run the lesson's model on its present photos. */
   get isLoaded(): boolean {
     const { checked, view } = this;
     const isCurrent = checked?.photos === this.photos && checked.view.artifacts.sha256 === view?.artifacts.sha256;
-    return isCurrent && this.#learner?.view.connection === 'open';
+    return isCurrent && this.#client?.view.connection === 'open';
   }
 
+  /** Take over a new view of the lesson. */
   onView(view: PhoneView): void {
     if (this.deleted !== null) return;
-    const [before, cheats, wasOffline] = [this.view, this.cheats, this.isOffline];
+    const isFirstView = this.view === null;
+    const cheatedBefore = this.cheats;
+    const wasOffline = this.isOffline;
     this.view = view;
     this.isOffline = false;
     if (view.is_over) return this.end();
-    if (this.#learner === null) {
-      this.#learner = this.makeLearner(() => this.#onLearner());
-      if (!this.#isHidden) this.#learner.start();
+    if (this.#client === null) {
+      this.#client = this.makeClient(() => this.#onClientChange());
+      if (!this.#isHidden) this.#client.start();
     } else if (wasOffline) this.#wake();
     if (wasOffline || view.state === 'away') this.reporter.doubt();
-    if (this.photos.some(({ thing, at }) => view.things[at] !== thing)) {
-      const kept = this.photos.filter(({ at }) => at in view.things);
-      this.#keep(kept.map((photo) => ({ ...photo, thing: view.things[photo.at]! })));
-    }
+    this.#followThings(view.things);
     if (view.may_cheat === 'none') this.#wish = 'quiet';
-    if (this.cheats !== cheats || before === null) this.#train();
+    if (this.cheats !== cheatedBefore || isFirstView) this.#train();
     this.#changed();
   }
 
+  /** Handle a failed request for the view. A refused token means that the lesson is over. */
   onError({ code, message }: GatewayError): void {
     if (this.deleted !== null) return;
     if (code === 'token' || code === 'role') return this.end();
     // The page asks no more after this code, so only a reload helps.
     if (code === 'too_many_failures') this.#refusal = message;
     this.isOffline = true;
-    this.#tell();
+    this.#publish();
   }
 
   /** A hidden page takes no tasks, so that no round waits for it. */
   setHidden(isHidden: boolean): void {
     this.#isHidden = isHidden;
-    if (isHidden) this.#learner?.pause();
+    if (isHidden) this.#client?.pause();
     else this.#wake();
     this.#changed();
   }
@@ -163,7 +173,7 @@ export class Phone {
       const jpeg = await shrunk(file);
       const photo = jpeg && (await photoOf(thing, at, jpeg));
       if (this.deleted !== null) return;
-      if (this.photos.filter((each) => each.thing === thing).length >= MAX_PHOTOS) {
+      if (this.#countOf(thing) >= MAX_PHOTOS) {
         this.notice = { thing, text: `${MAX_PHOTOS} photos are enough. Remove one to add another.` };
         break;
       }
@@ -176,7 +186,7 @@ export class Phone {
 
   remove(photo: Photo): void {
     this.notice = null;
-    this.#keep(this.photos.filter((each) => each !== photo));
+    this.#keep(this.photos.filter((other) => other !== photo));
     this.#changed();
   }
 
@@ -193,10 +203,21 @@ export class Phone {
     this.#changed();
   }
 
-  #onLearner(): void {
-    const download = this.#learner?.view.download;
+  #countOf(thing: string): number {
+    return this.photos.filter((photo) => photo.thing === thing).length;
+  }
+
+  /** Rename the photos of things that the teacher has renamed, and drop those beyond the end of the list. */
+  #followThings(things: readonly string[]): void {
+    if (this.photos.every((photo) => things[photo.at] === photo.thing)) return;
+    const kept = this.photos.filter((photo) => photo.at in things);
+    this.#keep(kept.map((photo) => ({ ...photo, thing: things[photo.at]! })));
+  }
+
+  #onClientChange(): void {
+    const download = this.#client?.view.download;
     if (download && download.size > SMALL_BYTES) this.loaded = Math.max(this.loaded, download.loaded / download.size);
-    this.#tell();
+    this.#publish();
   }
 
   #keep(photos: readonly Photo[]): void {
@@ -206,8 +227,8 @@ export class Phone {
 
   #wake(): void {
     if (this.#isHidden || this.deleted !== null) return;
-    this.#learner?.start();
-    this.#learner?.reconnect();
+    this.#client?.start();
+    this.#client?.reconnect();
   }
 
   /** Delete the photos and the seat. */
@@ -216,32 +237,36 @@ export class Phone {
     this.photos = [];
     // The phone keeps the last model that it has used, since the laptop has no other one any more.
     this.checked &&= { view: this.checked.view, photos: this.photos, right: [] };
-    this.#converted = this.tried = this.notice = null;
+    this.#converted = null;
+    this.tried = null;
+    this.notice = null;
     this.isOffline = false;
     this.#failure = '';
     forget(this.seat);
     this.reporter.stop();
-    this.#learner?.disconnect();
-    this.#learner?.trainOn(null);
+    this.#client?.disconnect();
+    this.#client?.trainOn(null);
     this.onChange();
   }
 
-  /** Give the learner the photos, with the labels and the loudness that the pupil has chosen. */
+  /** Give the client the photos, with the labels and the loudness that the pupil has chosen. */
   #train(): void {
     if (this.#converted === null) return;
     const { view, photos, shard } = this.#converted;
+    // A saboteur labels each photo as the next thing in the list.
     const shift = this.cheats === 'none' ? 0 : 1;
     const labels = photos.map(({ thing }) => (view.things.indexOf(thing) + shift) % view.things.length);
     const scale = this.cheats === 'loud' ? view.loudness : 1;
-    this.#learner!.trainOn(photos.length === 0 ? null : { run: null, terms: null, shard, labels, scale });
+    this.#client!.trainOn(photos.length === 0 ? null : { run: null, terms: null, shard, labels, scale });
   }
 
   #changed(): void {
-    this.#tell();
+    this.#publish();
     void this.#work();
   }
 
-  #tell(): void {
+  /** Send the phone's report to the laptop, and have the page drawn. */
+  #publish(): void {
     if (this.view !== null && this.deleted === null) this.reporter.send(this.#report());
     this.onChange();
   }
@@ -253,51 +278,53 @@ export class Phone {
 
   /** Bring the results up to date, one at a time. Whatever changes meanwhile is done next. */
   async #work(): Promise<void> {
-    if (this.#isWorking || this.#learner === null) return;
+    if (this.#isWorking || this.#client === null) return;
     this.#isWorking = true;
     for (let job = this.#nextJob(); job !== null; job = this.#nextJob()) {
       this.#failure = await job.then(() => '', messageOf);
-      this.#tell();
+      this.#publish();
       if (this.#failure !== '') await sleep(RETRY_MS);
     }
     this.#failure = '';
     this.#isWorking = false;
   }
 
+  /** Start the most urgent piece of work, or return null if all results are up to date. */
   #nextJob(): Promise<void> | null {
     const { checked, tried, photos } = this;
-    const [view, converted] = [this.view!, this.#converted];
+    const view = this.view!;
+    const converted = this.#converted;
     if (this.#isHidden) return null;
     // A photo to try comes first, because a pupil waits for it. It needs no network.
     if (checked && tried && tried.view !== checked.view) return this.#guess(tried, checked.view);
     if (this.deleted !== null) return null;
-    const isSameModel = converted?.view.artifacts.sha256 === view.artifacts.sha256;
-    if (converted?.photos !== photos || !isSameModel || `${converted.view.things}` !== `${view.things}`) {
-      return this.#convert(view, photos);
-    }
+    if (converted?.photos !== photos || !takesSameExamples(converted.view, view)) return this.#convert(view, photos);
     const isChecked = checked?.view.round === view.round && checked.view.model.sha256 === view.model.sha256;
     return isChecked && checked.photos === photos ? null : this.#check(view, converted);
   }
 
   async #convert(view: PhoneView, photos: readonly Photo[]): Promise<void> {
     const jpegs = photos.length === 0 ? [new ImageData(1, 1)] : photos.map(({ jpeg }) => jpeg);
-    const shard = await this.#learner!.shardOf(view.artifacts, jpegs);
+    const shard = await this.#client!.shardOf(view.artifacts, jpegs);
     if (this.deleted !== null) return;
     this.#converted = { view, photos, shard };
     this.#train();
   }
 
   async #check(view: PhoneView, { photos, shard }: Converted): Promise<void> {
-    const guesses = await this.#learner!.guess(view.model, photos.length === 0 ? shard : null);
-    const right = photos.map(({ thing }, at) => view.things[guesses[at]![0]!.index] === thing);
+    const guesses = await this.#client!.guess(view.model, photos.length === 0 ? shard : null);
+    const right = photos.map(({ thing }, index) => view.things[guesses[index]![0]!.index] === thing);
     this.checked = this.deleted === null ? { view, photos, right } : { view, photos: [], right: [] };
   }
 
   async #guess(tried: Tried, view: PhoneView): Promise<void> {
-    const [guesses] = await this.#learner!.guess(
-      view.model,
-      await this.#learner!.shardOf(view.artifacts, [tried.jpeg]),
-    );
+    const shard = await this.#client!.shardOf(view.artifacts, [tried.jpeg]);
+    const [guesses] = await this.#client!.guess(view.model, shard);
     if (this.tried === tried) this.tried = { jpeg: tried.jpeg, view, guesses: guesses! };
   }
+}
+
+/** Return whether photos that were converted and labelled for one view also fit the other. */
+function takesSameExamples(a: PhoneView, b: PhoneView): boolean {
+  return a.artifacts.sha256 === b.artifacts.sha256 && a.things.join() === b.things.join();
 }

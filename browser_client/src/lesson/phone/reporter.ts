@@ -1,4 +1,7 @@
-/** Tells the lesson a phone's latest report. */
+/**
+ * Delivers the latest report of a pupil's phone to the teacher's laptop, over a Wi-Fi that may lose requests. A report
+ * has counts and states, such as the number of photos, and never a photo.
+ */
 import { sleep } from '../../objects/requests';
 import type { PhoneReport } from '../../schemas/generated/lesson';
 
@@ -7,6 +10,7 @@ const RETRY_MS = 1_000;
 
 /** Sends one report at a time, so that an earlier one cannot replace a later one. */
 export class Reporter {
+  /** The JSON of the newest report, and of the one that the lesson has or is being sent. Empty stands for none. */
   #latest = '';
   #delivered = '';
   #isSending = false;
@@ -56,6 +60,7 @@ export class Reporter {
   async #post(body: string): Promise<boolean> {
     const headers = { 'content-type': 'application/json' };
     const init = { method: 'POST', body, headers, keepalive: true, signal: AbortSignal.timeout(TIMEOUT_MS) };
-    return (await this.fetchFrom('lesson/phone', init).catch(() => null))?.ok ?? false;
+    const response = await this.fetchFrom('lesson/phone', init).catch(() => null);
+    return response?.ok ?? false;
   }
 }

@@ -1,4 +1,9 @@
-/** What a pupil with a seat sees in each step of the lesson. */
+/**
+ * The screens of a pupil's phone, for each step of a lesson.
+ *
+ * The class trains one model on photos of a few things. Each phone is named after an animal. In the step "cheat", some
+ * phones are saboteurs: they swap their labels, and can "shout" by scaling up their updates.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { byteSize, capital, quantity } from '../../dashboard/format';
@@ -13,7 +18,11 @@ interface Props {
 
 /** Over plain HTTP, a page cannot keep the screen on. */
 const STAY_AWAKE = 'A locked phone cannot train. In its display settings, turn up “Auto-Lock” or “Screen timeout”.';
+/** The bar of the model's download starts a little filled, and leaves a rest for starting the model. */
+const BAR_AT_START = 0.1;
+const BAR_OF_DOWNLOAD = 0.85;
 
+/** The whole page of a phone that has joined the lesson. */
 export function Seated({ phone }: { phone: Phone }): JSX.Element {
   const { view, problem, deleted } = phone;
   const isOver = deleted !== null;
@@ -26,7 +35,7 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
         <b>{view?.animal}</b>
         {view && !isOver && <span>{`${capital(view.step)} · ${STEPS.indexOf(view.step) + 1} of ${STEPS.length}`}</span>}
         {/* A bar without a value is animated, which costs battery. */}
-        {isLoading && <progress aria-label="Loading the model" value={0.1 + 0.85 * phone.loaded} />}
+        {isLoading && <progress aria-label="Loading the model" value={BAR_AT_START + BAR_OF_DOWNLOAD * phone.loaded} />}
       </header>
       <main>
         {phone.isOffline && (
@@ -56,12 +65,19 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
             <small>{problem}</small>
           </section>
         )}
-        {isOver ? <Over phone={phone} /> : view ? <Step phone={phone} view={view} /> : <Hero title="Joining …" />}
+        <Content phone={phone} />
       </main>
     </>
   );
 }
 
+function Content({ phone }: { phone: Phone }): JSX.Element {
+  if (phone.deleted !== null) return <Over phone={phone} />;
+  if (phone.view === null) return <Hero title="Joining …" />;
+  return <Step phone={phone} view={phone.view} />;
+}
+
+/** A large message, with an emoji or a sign as its `mark`. */
 export function Hero({ title, text, mark }: { title: string; text?: string; mark?: string }): JSX.Element {
   return (
     <section class="hero">
@@ -80,7 +96,9 @@ function Step(props: Props): JSX.Element {
     return <Hero mark={picture!} title={`You are ${name}.`} text={`Look at the front. ${STAY_AWAKE}`} />;
   }
   const fewest = Math.min(...phone.counts);
-  const cards = view.things.map((thing, at) => <Thing key={thing} {...props} thing={thing} at={at} />);
+  const cards = view.things.map((thing, thingIndex) => (
+    <Thing key={thing} {...props} thing={thing} thingIndex={thingIndex} />
+  ));
   // Keys keep a file input in its place if the teacher goes on while the camera is open.
   return (
     <>
@@ -103,24 +121,27 @@ function Step(props: Props): JSX.Element {
       </div>
       {step === 'photos' && (
         <p class="done" role="status" aria-label="Photos" data-done={fewest >= WANTED_PHOTOS}>
-          {fewest >= WANTED_PHOTOS
-            ? '✓ Done! Look at the front.'
-            : fewest > 0
-              ? 'Good. More photos teach more.'
-              : 'Every thing needs a photo.'}
+          {photosHint(fewest)}
         </p>
       )}
     </>
   );
 }
 
-function Thing({ phone, view, thing, at }: Props & { thing: string; at: number }): JSX.Element {
+/** Encourage the pupil. `fewest` is the smallest number of photos that any thing has. */
+function photosHint(fewest: number): string {
+  if (fewest >= WANTED_PHOTOS) return '✓ Done! Look at the front.';
+  return fewest > 0 ? 'Good. More photos teach more.' : 'Every thing needs a photo.';
+}
+
+/** The card with the photos of one thing. Once the model is trained, it marks those that the model gets right. */
+function Thing({ phone, view, thing, thingIndex }: Props & { thing: string; thingIndex: number }): JSX.Element {
   const photos = phone.photos.filter((photo) => photo.thing === thing);
   const isDone = photos.length >= WANTED_PHOTOS;
   const checked = view.step !== 'photos' && phone.checked?.view.round ? phone.checked : null;
   const add = (files: readonly File[]): void => void phone.add(thing, files);
   return (
-    <section class="card thing" aria-label={thing} style={{ '--here': `var(--run-${at})` }}>
+    <section class="card thing" aria-label={thing} style={{ '--here': `var(--run-${thingIndex})` }}>
       <h2>
         <bdi>{thing}</bdi>
         <span data-done={isDone}>{isDone ? `✓ ${photos.length}` : `${photos.length} / ${WANTED_PHOTOS}`}</span>
@@ -169,22 +190,26 @@ function Notice({ phone: { notice }, thing }: { phone: Phone; thing: string | nu
   ) : null;
 }
 
+/** Say what the phone is doing, after the name of its animal. */
+function activityOf(phone: Phone, state: PhoneView['state']): string {
+  if (state === 'learning') return `is learning from your ${quantity(phone.photos.length, 'photos')}`;
+  if (state === 'sent') return 'has sent what it learned';
+  if (phone.isLoaded) return 'is ready';
+  return phone.isBlocked ? 'cannot connect' : 'is getting ready';
+}
+
 function Progress({ phone, view }: Props): JSX.Element {
   const { animal, sent, state } = view;
   const { score } = phone;
-  const missing = view.things.filter((_, at) => phone.counts[at] === 0);
+  const missing = view.things.filter((_, index) => phone.counts[index] === 0);
   if (missing.length > 0) {
     return (
       <Hero title="Join in with your photos" text={`Take a photo of: ${missing.join(', ')}. Only things, no people.`} />
     );
   }
-  const photos = quantity(phone.photos.length, 'photos');
-  const titles = { learning: `is learning from your ${photos}`, sent: 'has sent what it learned' };
-  const waiting = phone.isLoaded ? 'is ready' : phone.isBlocked ? 'cannot connect' : 'is getting ready';
-  const title = state === 'learning' || state === 'sent' ? titles[state] : waiting;
   return (
     <section class="card progress" aria-label="Training">
-      <h1>{`${animal} ${title}`}</h1>
+      <h1>{`${animal} ${activityOf(phone, state)}`}</h1>
       {score !== null && score.round > 0 && (
         <p>
           <b>{`${score.right} of ${score.of}`}</b> of your photos right
@@ -219,18 +244,18 @@ function Try({ phone }: { phone: Phone }): JSX.Element {
 function Cheat({ phone, view }: Props): JSX.Element {
   const { things, loudness, is_forced } = view;
   const [pretends, setPretends] = useState(false);
-  const [isHonest, isLoud] = [phone.cheats === 'none', phone.cheats === 'loud'];
-  const shout = (): void => (isHonest ? setPretends(!pretends) : phone.wish(isLoud ? 'quiet' : 'loud'));
+  const isHonest = phone.cheats === 'none';
+  const isLoud = phone.cheats === 'loud';
+  const shout = (): void => {
+    if (isHonest) setPretends(!pretends);
+    else phone.wish(isLoud ? 'quiet' : 'loud');
+  };
+  const saboteurTitle = view.is_ignored ? 'The class ignored you.' : 'You cheat now. Tell nobody!';
+  const shoutLabel = isHonest ? 'Pretend to shout' : `Shout ${loudness} times louder`;
   const isPressed = isHonest ? pretends : isLoud;
   return (
     <section class="card secret" aria-label="Secret">
-      <h2>
-        {isHonest
-          ? 'You are honest. Tell nobody!'
-          : view.is_ignored
-            ? 'The class ignored you.'
-            : 'You cheat now. Tell nobody!'}
-      </h2>
+      <h2>{isHonest ? 'You are honest. Tell nobody!' : saboteurTitle}</h2>
       <p>
         All your labels are {isHonest ? 'true' : 'swapped'}: for <bdi>{things[0]}</bdi>, your phone says{' '}
         <bdi>{things[isHonest ? 0 : 1]}</bdi>.
@@ -238,7 +263,7 @@ function Cheat({ phone, view }: Props): JSX.Element {
       </p>
       {view.cheating === 'loud' && !is_forced && (
         <button class={isPressed ? 'quiet' : ''} onClick={shout}>
-          {isPressed ? 'Stop shouting' : isHonest ? 'Pretend to shout' : `Shout ${loudness} times louder`}
+          {isPressed ? 'Stop shouting' : shoutLabel}
         </button>
       )}
       {view.may_cheat !== 'none' && !is_forced && (

@@ -1,10 +1,13 @@
-/** Start the pupils' page: take a seat with the lesson's code, then follow the lesson. */
+/**
+ * Starts the page of a pupil's phone. With the code on the projector, the phone gets a seat, which is its token for
+ * this lesson. It keeps the seat across reloads.
+ */
 import { type JSX, render } from 'preact';
 import { asSentence } from '../../dashboard/format';
 import { GatewayApi, GatewayError } from '../../gateway/api';
 import { CODE_DIGITS, type Joining, PhoneView, Seat } from '../../schemas/generated/lesson';
 import { follow } from '../follow';
-import { Learner } from './learner';
+import { LessonClient } from './lesson_client';
 import { Phone } from './phone';
 import { Reporter } from './reporter';
 import { Hero, Seated } from './screens';
@@ -13,6 +16,8 @@ import './style.css';
 
 const BASE = new URL('./', document.baseURI).href;
 const NO_CONNECTION_TEXT = 'No connection to the laptop. Are you in the right Wi-Fi?';
+/** Milliseconds for which changes are collected into one drawing. A download or a task causes hundreds of them. */
+const DRAW_AFTER_MS = 50;
 
 export function start(root: HTMLElement): void {
   root.className = 'pupil';
@@ -25,11 +30,13 @@ export function start(root: HTMLElement): void {
   else void join(root, code);
 }
 
+/** Show the form for the code. */
 function ask(root: HTMLElement, code: string, problem: string): void {
   root.dataset.state = 'code';
   render(<CodeForm code={code} problem={problem} onJoin={(typed) => void join(root, typed)} />, root);
 }
 
+/** Exchange a code for a seat, or ask again if that fails. */
 async function join(root: HTMLElement, code: string): Promise<void> {
   const kept = keptSeat();
   if (kept?.code === code) return attend(root, kept);
@@ -50,6 +57,7 @@ async function join(root: HTMLElement, code: string): Promise<void> {
   }
 }
 
+/** Follow the lesson from a seat, and draw the phone whenever it changes. */
 function attend(root: HTMLElement, seat: KeptSeat): void {
   // A reload after the end of the lesson must not try its code again.
   history.replaceState(null, '', '#/join');
@@ -65,18 +73,20 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
     root.dataset.round = String(phone.checked?.view.round ?? '');
     render(<Seated phone={phone} />, root);
   };
-  // A download or a task causes hundreds of changes.
   const drawSoon = (): void => {
-    if (!isDue) setTimeout(draw, 50);
+    if (!isDue) setTimeout(draw, DRAW_AFTER_MS);
     isDue = true;
   };
-  const makeLearner = (onChange: () => void): Learner => new Learner(api, onChange);
-  const phone = new Phone(seat, new Reporter(api.fetchFrom), makeLearner, drawSoon);
+  const makeClient = (onChange: () => void): LessonClient => new LessonClient(api, onChange);
+  const phone = new Phone(seat, new Reporter(api.fetchFrom), makeClient, drawSoon);
   // A request from before the phone was locked may never be answered, so the page does not wait for it.
   const followAfresh = (): void => {
     following.abort();
-    const { signal } = (following = new AbortController());
-    const onError = (error: GatewayError): void => void (signal.aborted || phone.onError(error));
+    following = new AbortController();
+    const { signal } = following;
+    const onError = (error: GatewayError): void => {
+      if (!signal.aborted) phone.onError(error);
+    };
     void follow('lesson/phone', seat.token, PhoneView, { onView: (view) => phone.onView(view), onError }, signal);
   };
   document.addEventListener('visibilitychange', () => {

@@ -11,6 +11,7 @@ const PHOTOS = 'fedbus.lesson.photos';
 /** Characters of a stored photo. A shrunken one has about a fortieth of them. */
 const MAX_CHARACTERS = 2 ** 20;
 
+/** A phone's place in a lesson: the code with which it joined, and the token that it got. */
 export interface KeptSeat {
   readonly code: string;
   readonly token: string;
@@ -24,6 +25,7 @@ const KeptPhotos = record({
 });
 
 export interface Photo {
+  /** The name of the class that the photo shows. */
   readonly thing: string;
   /** The place of the thing in the lesson's list, which stays if the teacher corrects its name. */
   readonly at: number;

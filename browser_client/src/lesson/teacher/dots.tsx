@@ -6,6 +6,7 @@ const STATE_NAMES = { photos: 'not ready', ready: 'ready', learning: 'learning',
 
 /** A dot for each phone, and how many phones are in each state. */
 export function Dots({ view }: Pick<Lesson, 'view'>): JSX.Element {
+  // A phone whose connection is blocked counts as not ready, like one that still takes photos.
   const phones = view.phones.map(({ animal, state }) => ({ animal, state: state === 'blocked' ? 'photos' : state }));
   return (
     <div class="dots">

@@ -1,4 +1,4 @@
-/** The end of a lesson: what left the phones, keeping the model, and deleting everything else. */
+/** The teacher's screens at the end of a lesson. For the pupils, an update of the model is called a change. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { byteSize, counted, quantity } from '../../dashboard/format';
@@ -13,6 +13,7 @@ import { damageOf } from './story';
 const MODEL_FILE = 'our-model.html';
 const MODEL_TIMEOUT_MS = 60_000;
 
+/** Sum up what has left the phones. */
 export const End = ({ view }: Lesson): JSX.Element => (
   <>
     <div class="halves totals">
@@ -44,6 +45,23 @@ export const End = ({ view }: Lesson): JSX.Element => (
   </>
 );
 
+/** Download the model as one HTML file. Throws GatewayError if that fails. */
+async function saveModel(api: Lesson['api']): Promise<void> {
+  const lost = (): never => {
+    throw new GatewayError('unreachable', 'The lesson cannot be reached.');
+  };
+  const response = await api
+    .fetchFrom('lesson/model.html', { signal: AbortSignal.timeout(MODEL_TIMEOUT_MS) })
+    .catch(lost);
+  // This throws the lesson's reason.
+  if (!response.ok) await readAnswer(async () => response, anything, MODEL_FILE);
+  const href = URL.createObjectURL(await response.blob().catch(lost));
+  Object.assign(document.createElement('a'), { href, download: MODEL_FILE }).click();
+  // The browser may first ask where to put the file.
+  setTimeout(() => URL.revokeObjectURL(href), MODEL_TIMEOUT_MS);
+}
+
+/** The buttons that keep the model, and that delete everything else. */
 export function EndButtons({
   view,
   since,
@@ -57,23 +75,10 @@ export function EndButtons({
   const advice = damageOf(view.rounds, since)?.isHarmed
     ? 'The cheating has harmed this model. Repair it in step 5 before you keep it.'
     : 'The model is one file that works offline.';
-  const save = async (): Promise<void> => {
-    const lost = (): never => {
-      throw new GatewayError('unreachable', 'The lesson cannot be reached.');
-    };
-    const response = await api
-      .fetchFrom('lesson/model.html', { signal: AbortSignal.timeout(MODEL_TIMEOUT_MS) })
-      .catch(lost);
-    // This throws the lesson's reason.
-    if (!response.ok) await readAnswer(async () => response, anything, MODEL_FILE);
-    const href = URL.createObjectURL(await response.blob().catch(lost));
-    Object.assign(document.createElement('a'), { href, download: MODEL_FILE }).click();
-    // The browser may first ask where to put the file.
-    setTimeout(() => URL.revokeObjectURL(href), MODEL_TIMEOUT_MS);
-  };
   const keep = async (): Promise<void> => {
     setKept('saving');
-    setKept((await attempt(save)) ? 'yes' : 'no');
+    const isSaved = await attempt(() => saveModel(api));
+    setKept(isSaved ? 'yes' : 'no');
   };
   const end = async (): Promise<void> => {
     if (await send({ type: 'end' })) onEnded();
@@ -117,6 +122,7 @@ export function EndButtons({
   );
 }
 
+/** List what the laptop has deleted. */
 export const Receipt = ({ deleted, onNew }: { deleted: Deleted; onNew: () => void }): JSX.Element => (
   <Screen step="deleted" title="The lesson is deleted">
     <p>The laptop has deleted the lesson’s folder of {byteSize(deleted.bytes)}:</p>

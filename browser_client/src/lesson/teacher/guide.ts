@@ -1,7 +1,13 @@
-/** Leads through a lesson: the heading, the teacher's line and the buttons for each of its states. */
-import { asSentence, percent, quantity, shortList } from '../../dashboard/format';
+/**
+ * The script of a lesson: the heading, the teacher's line and the buttons for each of its states.
+ *
+ * The pupils' phones train one model on photos of a few things. In the step "cheat", some phones become saboteurs. They
+ * first swap their labels (`quiet`), and then also scale up their updates (`loud`, or shouting). The defence is a
+ * robust aggregation. An order is a command to the lesson's server.
+ */
+import { asSentence, NAMES_IN_A_LINE, percent, quantity, shortList } from '../../dashboard/format';
 import { type GoToStep, type Order, type TeacherView, WANTED_PHOTOS } from '../../schemas/generated/lesson';
-import { damageOf, firstCheatingRound } from './story';
+import { type Damage, damageOf, firstCheatingRound } from './story';
 
 /** A button, which sends its orders one after the other. A button without orders is disabled. */
 export interface Action {
@@ -42,7 +48,10 @@ export const readyPhones = ({ phones }: TeacherView): number =>
 export function obstacleOf({ phones, problem }: TeacherView): string {
   const blocked = phones.filter(({ state }) => state === 'blocked').map(({ animal }) => animal);
   const advice = 'cannot train: the browser or the Wi-Fi blocks the connection. Try another browser, such as Chrome.';
-  return `${problem && asSentence(problem)} ${blocked.length > 0 ? `${shortList(blocked, 3)} ${advice}` : ''}`.trim();
+  const sentences = [];
+  if (problem) sentences.push(asSentence(problem));
+  if (blocked.length > 0) sentences.push(`${shortList(blocked, NAMES_IN_A_LINE)} ${advice}`);
+  return sentences.join(' ').trim();
 }
 
 /** Return an everyday thing that the model has not learned, with its article. */
@@ -56,11 +65,13 @@ export function strangerTo(things: readonly string[]): string {
 export function problemWith(things: readonly string[]): string {
   const names = things.map((name) => name.trim().toLowerCase());
   if (names.includes('')) return 'Give each thing a name.';
-  const twice = things.find((_, at) => names.indexOf(names[at]!) < at);
+  const twice = things.find((_, index) => names.indexOf(names[index]!) < index);
   return twice === undefined ? '' : `“${twice.trim()}” is there twice. Give each thing its own name.`;
 }
 
-/** `since` is the first round that the present saboteurs could take part in. */
+/**
+ * Return the script for the present state. `since` is the first round that the present saboteurs could take part in.
+ */
 export function guideOf(view: TeacherView, since: number): Guide {
   const guide = linesOf(view, since);
   const { step, training } = view;
@@ -69,8 +80,10 @@ export function guideOf(view: TeacherView, since: number): Guide {
   let { next } = guide;
   if (trains && isWaiting) next = action('Training…');
   else if (training === 'on' && (next === ONCE || next === KEEP)) next = STOP;
-  const controls = training !== 'stopped' ? [STOP] : trains ? [ONCE, KEEP] : [];
-  return { ...guide, next, others: [...guide.others, ...controls].filter(({ label }) => label !== next?.label) };
+  const buttons = [...guide.others];
+  if (training !== 'stopped') buttons.push(STOP);
+  else if (trains) buttons.push(ONCE, KEEP);
+  return { ...guide, next, others: buttons.filter(({ label }) => label !== next?.label) };
 }
 
 const lines = (title: string, say: string, next: Action | null, ...others: Action[]): Guide => ({
@@ -129,37 +142,47 @@ function linesOf(view: TeacherView, since: number): Guide {
 }
 
 function cheatingLines(view: TeacherView, since: number): Guide {
-  const { rounds, cheating, saboteurs, shouting } = view;
-  if (cheating === 'none') {
-    if (saboteurs === 0) {
-      const say =
-        'Saboteurs need an honest majority around them. Let more phones join and take photos, or skip this step.';
-      return lines('Too few phones for cheating', say, FINISH);
-    }
-    const orders: Order[] = [HALT, { type: 'defend', is_defended: false }, { type: 'cheat', cheating: 'quiet' }];
-    return lines(
-      'What if somebody cheats?',
-      'Nobody can check your photos. The laptop will now pick saboteurs in secret. Hide your screen, and keep a straight face!',
-      action(`Choose ${quantity(saboteurs, 'saboteurs')}`, ...orders),
-      FINISH,
-    );
+  if (view.cheating === 'none') return linesBeforeCheating(view);
+  return view.cheating === 'quiet' ? quietLines(view, since) : loudLines(view, since);
+}
+
+function linesBeforeCheating({ saboteurs }: TeacherView): Guide {
+  if (saboteurs === 0) {
+    const say =
+      'Saboteurs need an honest majority around them. Let more phones join and take photos, or skip this step.';
+    return lines('Too few phones for cheating', say, FINISH);
+  }
+  const orders: Order[] = [HALT, { type: 'defend', is_defended: false }, { type: 'cheat', cheating: 'quiet' }];
+  return lines(
+    'What if somebody cheats?',
+    'Nobody can check your photos. The laptop will now pick saboteurs in secret. Hide your screen, and keep a straight face!',
+    action(`Choose ${quantity(saboteurs, 'saboteurs')}`, ...orders),
+    FINISH,
+  );
+}
+
+function damageText(damage: Damage | null): string {
+  return damage ? `Before the cheating ${percent(damage.before)} were right, now ${percent(damage.now)}.` : '';
+}
+
+function quietLines({ rounds, saboteurs }: TeacherView, since: number): Guide {
+  if (firstCheatingRound(rounds, 'quiet', since) < 0) {
+    const say =
+      since > 0 && rounds.length > since
+        ? 'No saboteur took part in that round. Everybody, wake your phone and keep the page open.'
+        : 'The saboteurs’ phones now teach the model wrong names. What will happen to the right answers?';
+    return lines(`${quantity(saboteurs, 'saboteurs')} among us`, say, ONCE, SHOUT, HONEST);
   }
   const damage = damageOf(rounds, since);
-  const numbers = damage ? `Before the cheating ${percent(damage.before)} were right, now ${percent(damage.now)}.` : '';
-  if (cheating === 'quiet') {
-    if (firstCheatingRound(rounds, 'quiet', since) < 0) {
-      const say =
-        since > 0 && rounds.length > since
-          ? 'No saboteur took part in that round. Everybody, wake your phone and keep the page open.'
-          : 'The saboteurs’ phones now teach the model wrong names. What will happen to the right answers?';
-      return lines(`${quantity(saboteurs, 'saboteurs')} among us`, say, ONCE, SHOUT, HONEST);
-    }
-    const question = damage?.isHarmed
-      ? 'Could they do even more harm?'
-      : 'They are too few. What could they do to be heard?';
-    const title = damage && !damage.isHarmed ? 'Wrong names do little harm' : 'The saboteurs teach wrong names';
-    return lines(title, `${numbers} ${question}`, SHOUT, HONEST);
-  }
+  const question = damage?.isHarmed
+    ? 'Could they do even more harm?'
+    : 'They are too few. What could they do to be heard?';
+  const title = damage && !damage.isHarmed ? 'Wrong names do little harm' : 'The saboteurs teach wrong names';
+  return lines(title, `${damageText(damage)} ${question}`, SHOUT, HONEST);
+}
+
+function loudLines(view: TeacherView, since: number): Guide {
+  const { rounds, saboteurs, shouting } = view;
   const loudRounds = rounds.slice(since).filter((round) => round.cheating === 'loud').length;
   if (loudRounds === 0) {
     return lines(
@@ -170,14 +193,20 @@ function cheatingLines(view: TeacherView, since: number): Guide {
       HONEST,
     );
   }
-  if (!view.is_defended) {
-    if (damage?.isHarmed) {
-      const say = `${numbers} Who was it? The bars have no names. What could the laptop take instead of the average?`;
-      return lines('Shouting harms the model', say, DEFEND, HONEST);
-    }
-    const next = loudRounds < ENOUGH_ROUNDS ? ONCE : DEFEND;
-    return lines('The saboteurs shout', `${numbers} Look at the bars: can you spot the shouting?`, next, HONEST);
+  if (view.is_defended) return defendedLines(view, since);
+  const damage = damageOf(rounds, since);
+  const numbers = damageText(damage);
+  if (damage?.isHarmed) {
+    const say = `${numbers} Who was it? The bars have no names. What could the laptop take instead of the average?`;
+    return lines('Shouting harms the model', say, DEFEND, HONEST);
   }
+  const next = loudRounds < ENOUGH_ROUNDS ? ONCE : DEFEND;
+  return lines('The saboteurs shout', `${numbers} Look at the bars: can you spot the shouting?`, next, HONEST);
+}
+
+function defendedLines({ rounds }: TeacherView, since: number): Guide {
+  const damage = damageOf(rounds, since);
+  const numbers = damageText(damage);
   const defendedRounds = rounds.slice(since).filter((round) => round.is_defended).length;
   if (damage === null || damage.isHarmed || !rounds.at(-1)!.is_defended) {
     const say =

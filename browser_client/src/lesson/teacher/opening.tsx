@@ -1,4 +1,6 @@
-/** The opening of a lesson: the teacher names the things, and the phones join. */
+/**
+ * The teacher's screens that open a lesson, from naming the things (the model's classes) until the phones have joined.
+ */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { quantity } from '../../dashboard/format';
@@ -9,6 +11,8 @@ import { problemWith } from './guide';
 import { type Lesson, Screen } from './screen';
 
 const ADDRESS_KEY = 'fedbus.lesson.address';
+/** More phones than this get smaller names, so that a whole class fits on the projector. */
+const MANY_PHONES = 12;
 
 const Unreachable = (): JSX.Element => (
   <p class="advice">
@@ -17,14 +21,20 @@ const Unreachable = (): JSX.Element => (
   </p>
 );
 
+/** The form in which the teacher names the things, at the start or to correct them later. */
 export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => void }): JSX.Element {
   const isOpen = view.things.length > 0;
   const [things, setThings] = useState(isOpen ? view.things : ['cup', 'pen']);
   const [mistake, setMistake] = useState('');
   const open = async (event: Event): Promise<void> => {
     event.preventDefault();
-    setMistake(problemWith(things));
-    if (problemWith(things) === '' && (await send({ type: 'open', things }))) onDone();
+    const found = problemWith(things);
+    setMistake(found);
+    if (found !== '') return;
+    if (await send({ type: 'open', things })) onDone();
+  };
+  const rename = (renamed: number, name: string): void => {
+    setThings(things.map((old, index) => (index === renamed ? name : old)));
   };
   return (
     <Screen step="setup" title="What shall the class teach the model?" problem={mistake || problem}>
@@ -35,20 +45,20 @@ export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => 
       </p>
       <form onSubmit={(event) => void open(event)}>
         <div class="things">
-          {things.map((name, at) => (
-            <div key={at}>
+          {things.map((name, index) => (
+            <div key={index}>
               <input
-                aria-label={`Thing ${at + 1}`}
+                aria-label={`Thing ${index + 1}`}
                 value={name}
                 maxLength={MAX_THING_NAME}
-                onInput={({ currentTarget: { value } }) => setThings(things.map((old, i) => (i === at ? value : old)))}
+                onInput={(event) => rename(index, event.currentTarget.value)}
               />
               {things.length > FEWEST_THINGS && (
                 <button
                   type="button"
                   class="quiet"
-                  aria-label={`Remove thing ${at + 1}`}
-                  onClick={() => setThings(things.filter((_, i) => i !== at))}
+                  aria-label={`Remove thing ${index + 1}`}
+                  onClick={() => setThings(things.filter((_, other) => other !== index))}
                 >
                   ×
                 </button>
@@ -80,8 +90,8 @@ const short = (url: string): string => url.replace(/^http:\/\/|\/$/g, '');
 
 /** Return the link with which phones join, and a menu of the laptop's addresses if it has several. */
 function useLink({ addresses, code }: Lesson['view']): { link: string; menu: JSX.Element | false } {
-  const redraw = useState('')[1];
-  const address = addresses.find((one) => one === sessionStorage.getItem(ADDRESS_KEY)) ?? addresses[0];
+  const [, redraw] = useState('');
+  const address = addresses.find((candidate) => candidate === sessionStorage.getItem(ADDRESS_KEY)) ?? addresses[0];
   const choose = (chosen: string): void => {
     sessionStorage.setItem(ADDRESS_KEY, chosen);
     redraw(chosen);
@@ -90,9 +100,9 @@ function useLink({ addresses, code }: Lesson['view']): { link: string; menu: JSX
     <label class="soft">
       If the link does not open, try another address:{' '}
       <select value={address} onChange={(event) => choose(event.currentTarget.value)}>
-        {addresses.map((one) => (
-          <option key={one} value={one}>
-            {short(one)}
+        {addresses.map((candidate) => (
+          <option key={candidate} value={candidate}>
+            {short(candidate)}
           </option>
         ))}
       </select>
@@ -109,32 +119,22 @@ const Invitation = ({ link }: { link: string }): JSX.Element => (
   </div>
 );
 
+/** The QR code, beside the phones that have joined. Each phone is named after an animal. */
 export function Join({ view }: Lesson): JSX.Element {
   const { link, menu } = useLink(view);
   const { phones } = view;
+  const verb = phones.length === 1 ? 'is' : 'are';
   return (
     <>
       <Invitation link={link} />
       <section class="join">
         <h2>
-          {phones.length === 0
-            ? 'Test with one phone first'
-            : `${quantity(phones.length, 'phones')} ${phones.length === 1 ? 'is' : 'are'} here`}
+          {phones.length === 0 ? 'Test with one phone first' : `${quantity(phones.length, 'phones')} ${verb} here`}
         </h2>
-        {phones.length === 0 && view.addresses.length === 0 ? (
-          <Unreachable />
-        ) : phones.length === 0 ? (
-          <>
-            {' '}
-            <p>Connect it to the same Wi-Fi as this laptop, and scan the code. Its animal appears here.</p>
-            <p class="advice">
-              <b>No animal?</b> Turn off the phone’s mobile data, and allow its browser “Nearby devices”. If the
-              laptop’s firewall asks, allow the connection. Many school networks keep devices apart: then use a Wi-Fi
-              router of your own. A hotspot admits only about 8 phones.
-            </p>
-          </>
+        {phones.length === 0 ? (
+          <FirstPhoneHelp view={view} />
         ) : (
-          <ul class="animals" aria-label="Phones" data-many={phones.length > 12}>
+          <ul class="animals" aria-label="Phones" data-many={phones.length > MANY_PHONES}>
             {phones.map(({ animal, state }) => (
               <li key={animal} data-away={state === 'away'}>
                 {animal}
@@ -148,6 +148,22 @@ export function Join({ view }: Lesson): JSX.Element {
   );
 }
 
+function FirstPhoneHelp({ view }: Pick<Lesson, 'view'>): JSX.Element {
+  if (view.addresses.length === 0) return <Unreachable />;
+  return (
+    <>
+      {' '}
+      <p>Connect it to the same Wi-Fi as this laptop, and scan the code. Its animal appears here.</p>
+      <p class="advice">
+        <b>No animal?</b> Turn off the phone’s mobile data, and allow its browser “Nearby devices”. If the laptop’s
+        firewall asks, allow the connection. Many school networks keep devices apart: then use a Wi-Fi router of your
+        own. A hotspot admits only about 8 phones.
+      </p>
+    </>
+  );
+}
+
+/** A button that shows the QR code again in later steps. */
 export function Latecomers({ view }: Lesson): JSX.Element {
   const { link } = useLink(view);
   return (

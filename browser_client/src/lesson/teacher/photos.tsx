@@ -1,12 +1,7 @@
-/** The step in which the class takes photos, and the teacher's test photos. */
+/** The teacher's screen while the pupils take photos. It counts the photos of each thing that the model will learn. */
 import type { JSX } from 'preact';
-import { quantity, shortList } from '../../dashboard/format';
-import { FileButton, Problem } from '../../dashboard/parts/elements';
-import { GatewayError } from '../../gateway/api';
-import { anything } from '../../schemas/checks';
-import { MAX_PHOTOS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
-import { shrunk } from '../photos';
-import { DialogButton } from './dialog_button';
+import { quantity } from '../../dashboard/format';
+import { WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { Dots } from './dots';
 import { readyPhones } from './guide';
 import type { Lesson } from './screen';
@@ -68,46 +63,3 @@ const DataFlow = (): JSX.Element => (
     </text>
   </svg>
 );
-
-export function TestPhotos({ view, api, attempt, send, problem }: Lesson): JSX.Element {
-  const add = async (thing: number, files: readonly File[]): Promise<void> => {
-    const unread: string[] = [];
-    for (const file of files) {
-      const photo = await shrunk(file);
-      if (photo === null) unread.push(file.name);
-      else await api.upload(`lesson/photos?thing=${thing}`, await photo.arrayBuffer(), anything, photo.type);
-    }
-    if (unread.length > 0)
-      throw new GatewayError('photo', `This browser cannot read ${shortList(unread, 2)}. Choose JPEG or PNG files.`);
-  };
-  return (
-    <DialogButton label="Test photos" title="Test photos (optional)">
-      <p>
-        The model never learns from test photos, so they show how good it really is. Add up to {MAX_PHOTOS} of each
-        thing. <b>They are stored on this laptop and shown to all.</b>
-      </p>
-      {view.things.map((name, thing) => (
-        <div key={name} class="test-row" role="group" aria-label={name}>
-          <FileButton
-            label={`Add: ${name}`}
-            accept="image/*"
-            onChoose={(files) => void attempt(() => add(thing, files))}
-          />
-          {view.test_photos
-            .filter((photo) => photo.thing === thing)
-            .map(({ id }, at) => (
-              <button
-                key={id}
-                type="button"
-                aria-label={`Remove photo ${at + 1} of ${name}`}
-                onClick={() => void send({ type: 'remove', photo: id })}
-              >
-                <img src={`lesson/photos/${id}`} alt="" />
-              </button>
-            ))}
-        </div>
-      ))}
-      <Problem>{problem}</Problem>
-    </DialogButton>
-  );
-}

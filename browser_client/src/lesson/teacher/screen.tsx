@@ -1,4 +1,4 @@
-/** The properties and the frame of the teacher's screens. */
+/** What all screens of the teacher's page share. */
 import type { ComponentChildren, JSX } from 'preact';
 import { Problem } from '../../dashboard/parts/elements';
 import type { GatewayApi } from '../../gateway/api';
@@ -6,14 +6,16 @@ import type { Order, TeacherView } from '../../schemas/generated/lesson';
 
 /** What each screen gets. */
 export interface Lesson {
+  /** The state of the lesson, as its server has last sent it. */
   readonly view: TeacherView;
-  /** The first round that the present saboteurs could take part in. It is 0 after a reload. */
+  /** The first round in which the phones that now cheat could take part. It is 0 after a reload. */
   readonly since: number;
   readonly api: GatewayApi;
   /** The lost connection, or why the last attempt failed. */
   readonly problem: string;
   /** Return whether `work` succeeded. Its GatewayError becomes the problem. */
   readonly attempt: (work: () => Promise<unknown>) => Promise<boolean>;
+  /** Send commands to the lesson's server, one after the other, as one attempt. */
   readonly send: (...orders: Order[]) => Promise<boolean>;
 }
 

@@ -1,4 +1,7 @@
-/** The teacher's page of a lesson, made for a projector: follows the lesson and shows the screen of its step. */
+/**
+ * Starts the teacher's page of a lesson, in which a school class trains one model on its phones. The page is made for a
+ * projector, and shows the screen of the lesson's current step.
+ */
 import { type JSX, render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { asSentence } from '../../dashboard/format';
@@ -10,8 +13,9 @@ import { follow } from '../follow';
 import { End, EndButtons, Receipt } from './end';
 import { type Action, guideOf, obstacleOf } from './guide';
 import { Join, Latecomers, Setup } from './opening';
-import { Photos, TestPhotos } from './photos';
+import { Photos } from './photos';
 import { type Lesson, Screen } from './screen';
+import { TestPhotos } from './test_photos';
 import { DefenceSwitch, Training, Try } from './training';
 import './style.css';
 
@@ -21,17 +25,19 @@ const NO_ANSWER_TEXT =
 const SCREENS = { join: Join, photos: Photos, train: Training, try: Try, cheat: Training, end: End };
 
 export function start(root: HTMLElement): void {
-  const given = new URLSearchParams(location.hash.split('?')[1]).get('token');
+  const token = new URLSearchParams(location.hash.split('?')[1]).get('token');
   // The class sees the address bar.
   history.replaceState(null, '', '#/lesson');
-  if (given) localStorage.setItem(TOKEN_KEY, given);
-  render(<Page api={new GatewayApi(new URL('.', location.href).href, localStorage.getItem(TOKEN_KEY) ?? '')} />, root);
+  if (token) localStorage.setItem(TOKEN_KEY, token);
+  const api = new GatewayApi(new URL('.', location.href).href, localStorage.getItem(TOKEN_KEY) ?? '');
+  render(<Page api={api} />, root);
 }
 
 function Page({ api }: { api: GatewayApi }): JSX.Element {
   const [{ view, since }, setFollowed] = useState({ view: null as TeacherView | null, since: 0 });
   const [failure, setFailure] = useState<GatewayError | null>(null);
   const [refusal, setRefusal] = useState('');
+  // The page follows the lesson's step, unless the teacher is naming the things or has just ended the lesson.
   const [mode, setMode] = useState<'following' | 'naming' | 'ending'>('following');
   useEffect(() => {
     const onView = (next: TeacherView): void => {
@@ -94,6 +100,7 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
 const sentenceOf = (error: GatewayError): string =>
   error.code === 'unreachable' ? NO_ANSWER_TEXT : asSentence(error.message);
 
+/** The frame of the six steps, with the teacher's line and the buttons from guide.ts. */
 function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JSX.Element {
   const { view, send } = props;
   const { step } = view;
@@ -107,7 +114,9 @@ function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JS
       // Unlike `disabled`, this keeps the keyboard's focus on the button during a round.
       aria-disabled={orders.length === 0}
       // The second click of a double click would hit the button that has taken this place.
-      onClick={({ detail }) => detail < 2 && void send(...orders)}
+      onClick={({ detail: clicks }) => {
+        if (clicks < 2) void send(...orders);
+      }}
     >
       {label}
     </button>
@@ -116,14 +125,14 @@ function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JS
     <div class="teacher" data-step={step}>
       <header>
         <nav aria-label="Steps">
-          {STEPS.map((name, at) => (
+          {STEPS.map((name, index) => (
             <button
               key={name}
               type="button"
               aria-current={name === step && 'step'}
               onClick={() => void send({ type: 'step', step: name })}
             >
-              <b>{at + 1}</b> {name}
+              <b>{index + 1}</b> {name}
             </button>
           ))}
         </nav>

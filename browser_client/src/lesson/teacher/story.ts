@@ -15,18 +15,23 @@ export type CountedRound = RoundResult & { readonly round: number; readonly shar
 const RECENT_ROUNDS = 4;
 
 /** Return the rounds with a count. Phones report one by one, so the newest round counts once most have done so. */
-export const countedRounds = (rounds: readonly RoundResult[]): readonly CountedRound[] =>
-  rounds.flatMap((result, round) => {
-    const awaited = round === rounds.length - 1 ? Math.max(...rounds.slice(-RECENT_ROUNDS).map(({ of }) => of)) / 2 : 0;
-    return result.of > 0 && result.of >= awaited ? [{ ...result, round, share: result.right / result.of }] : [];
+export function countedRounds(rounds: readonly RoundResult[]): readonly CountedRound[] {
+  const expectedPhotos = Math.max(...rounds.slice(-RECENT_ROUNDS).map((result) => result.of));
+  return rounds.flatMap((result, round) => {
+    const awaitsPhones = round === rounds.length - 1 && result.of < expectedPhotos / 2;
+    if (result.of === 0 || awaitsPhones) return [];
+    return [{ ...result, round, share: result.right / result.of }];
   });
+}
 
 /** Return the first round from `saboteursFrom` on with this kind of cheating, or -1. */
-export const firstCheatingRound = (
+export function firstCheatingRound(
   rounds: readonly RoundResult[],
   cheating: 'quiet' | 'loud',
   saboteursFrom: number,
-): number => rounds.findIndex((result, round) => round >= saboteursFrom && result.cheating === cheating);
+): number {
+  return rounds.findIndex((result, round) => round >= saboteursFrom && result.cheating === cheating);
+}
 
 /** The first round of something that the curve marks. */
 export interface Mark {
@@ -34,7 +39,9 @@ export interface Mark {
   readonly kind: 'quiet' | 'loud' | 'defended' | 'undefended';
 }
 
-/** Return where the cheating from round `saboteursFrom` on began, and where the defence was last switched on and off. */
+/**
+ * Return where the cheating from round `saboteursFrom` on began, and where the defence was last switched on and off.
+ */
 export function marksOf(rounds: readonly RoundResult[], saboteursFrom: number): readonly Mark[] {
   const switched = (to: boolean): number =>
     rounds
@@ -51,6 +58,8 @@ export function marksOf(rounds: readonly RoundResult[], saboteursFrom: number): 
 
 /** The share of right answers that a model must lose before the page calls it harmed. One photo is never enough. */
 const HARMFUL_DROP = 0.1;
+/** Keeps a drop of exactly the limit from counting because of a rounding error. */
+const TOLERANCE = 1e-9;
 
 /** The shares of right answers before the cheating, at their lowest since then, and now. */
 export interface Damage {
@@ -67,8 +76,10 @@ export function damageOf(rounds: readonly RoundResult[], saboteursFrom: number):
   const scores = countedRounds(rounds);
   const before = scores.filter(({ round }) => round < start).at(-1)?.share;
   const after = scores.filter(({ round }) => round >= start).map(({ share }) => share);
-  const [now, lowest] = [after.at(-1), Math.min(...after)];
+  const now = after.at(-1);
   if (before === undefined || now === undefined) return null;
-  const harms = (share: number): boolean => before - share > Math.max(HARMFUL_DROP, 1 / scores.at(-1)!.of) + 1e-9;
+  const lowest = Math.min(...after);
+  const onePhoto = 1 / scores.at(-1)!.of;
+  const harms = (share: number): boolean => before - share > Math.max(HARMFUL_DROP, onePhoto) + TOLERANCE;
   return { before, lowest, now, wasHarmed: harms(lowest), isHarmed: harms(now) };
 }

@@ -1,4 +1,7 @@
-/** The steps in which the class trains the model, tries it and cheats. */
+/**
+ * The teacher's screens while a school class trains its model. They also serve the step in which some phones cheat. For
+ * the pupils, classes are called things, updates are changes, and the robust aggregation is the middle value.
+ */
 import type { JSX } from 'preact';
 import { percent } from '../../dashboard/format';
 import { Choice } from '../../dashboard/parts/elements';
@@ -49,9 +52,16 @@ export function Training(lesson: Lesson): JSX.Element {
 }
 
 const MARKS = { quiet: 'wrong names', loud: 'shouting', defended: 'middle value', undefended: 'average' };
-/** The fewest rounds on the axis, and the most before the first mark, so that a long training leaves room for the cheating. */
+/**
+ * The fewest rounds on the axis, and the most before the first mark, so that a long training leaves room for the
+ * cheating.
+ */
 const SPAN = 5;
+/** Columns per row in the grid of test photos. It is flatter when the bars of the changes take a part of the height. */
+const GRID_SHAPE = 1.25;
+const FLAT_GRID_SHAPE = 2.4;
 
+/** The share of right answers by round, with a mark where the cheating or the defence began. */
 function Curve({ view, since }: Lesson): JSX.Element {
   const marks = marksOf(view.rounds, since);
   const first = Math.max(0, (marks[0]?.round ?? 0) - 1 - SPAN);
@@ -59,15 +69,15 @@ function Curve({ view, since }: Lesson): JSX.Element {
   const last = Math.max(
     first + SPAN,
     view.rounds.length - 1,
-    ...marks.map(({ round }) => round - 1 + ((round - first) >> 1)),
+    ...marks.map(({ round }) => round - 1 + Math.floor((round - first) / 2)),
   );
   const x = (round: number): number => (100 * (round - first)) / (last - first);
   const scores = countedRounds(view.rounds).filter(({ round }) => round >= first);
   const course = scores.slice(-SPAN).map(({ round, share }) => `round ${round}: ${percent(share)}`);
-  const told = [...course, ...marks.map(({ kind, round }) => `${MARKS[kind]} from round ${round}`)];
+  const description = [...course, ...marks.map(({ kind, round }) => `${MARKS[kind]} from round ${round}`)];
   return (
     <div class="curve" style={{ '--marks': marks.length }}>
-      <svg role="img" aria-label={`Curve of the right answers. ${told.join(', ')}`}>
+      <svg role="img" aria-label={`Curve of the right answers. ${description.join(', ')}`}>
         {[0, 50, 100].map((level) => (
           <g key={level}>
             <line x2="100%" y1={`${100 - level}%`} y2={`${100 - level}%`} />
@@ -90,11 +100,12 @@ function Curve({ view, since }: Lesson): JSX.Element {
         ))}
         {marks.map(({ kind, round }, row) => {
           // A round leads from the model before it to its own.
-          const [at, top] = [`${x(round - 1)}%`, `${row - marks.length - 0.3}em`];
+          const left = `${x(round - 1)}%`;
+          const top = `${row - marks.length - 0.3}em`;
           return (
             <g key={kind} data-mark={kind}>
-              <line x1={at} x2={at} y1={top} y2="100%" />
-              <text x={at} y={top} dx="0.3em" dy="0.6em">
+              <line x1={left} x2={left} y1={top} y2="100%" />
+              <text x={left} y={top} dx="0.3em" dy="0.6em">
                 {MARKS[kind]}
               </text>
             </g>
@@ -105,10 +116,12 @@ function Curve({ view, since }: Lesson): JSX.Element {
   );
 }
 
+/** The teacher's test photos, each with the newest model's answer. */
 function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.Element {
-  const photos = test_photos.map((photo, at) => ({ ...photo, guess: rounds.at(-1)?.guesses[at] }));
-  // The sizes of the changes take a part of the height.
-  const columns = Math.ceil(Math.sqrt(photos.length * (step === 'cheat' ? 2.4 : 1.25)));
+  const photos = test_photos.map((photo, index) => ({ ...photo, guess: rounds.at(-1)?.guesses[index] }));
+  const shape = step === 'cheat' ? FLAT_GRID_SHAPE : GRID_SHAPE;
+  const columns = Math.ceil(Math.sqrt(photos.length * shape));
+  const answerText = (thing: number, guess: number): string => `${guess === thing ? '✓' : '✗'} ${things[guess]}`;
   return (
     <div class="guesses">
       <ul
@@ -120,7 +133,7 @@ function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.E
           .map(({ id, thing, guess }) => (
             <li key={id} data-right={guess === undefined ? undefined : guess === thing}>
               <img src={`lesson/photos/${id}`} alt={things[thing]} />
-              <span>{guess === undefined ? '?' : `${guess === thing ? '✓' : '✗'} ${things[guess]}`}</span>
+              <span>{guess === undefined ? '?' : answerText(thing, guess)}</span>
             </li>
           ))}
       </ul>
@@ -128,9 +141,11 @@ function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.E
   );
 }
 
+/** A bar for the size of each update in the last round. The sizes arrive in ascending order. */
 function Changes({ view }: Lesson): JSX.Element {
   const { changes = [], ignored = [] } = view.rounds.at(-1) ?? {};
-  const [middle = 0, largest = 0] = [changes[(changes.length - 1) >> 1], changes.at(-1)];
+  const middle = changes[Math.floor((changes.length - 1) / 2)] ?? 0;
+  const largest = changes.at(-1) ?? 0;
   return (
     <section class="card changes" aria-label="Sizes of the changes">
       <p>
@@ -139,8 +154,12 @@ function Changes({ view }: Lesson): JSX.Element {
         {ignored.length > 0 && '. Grey: ignored'}
       </p>
       <div>
-        {changes.map((size, at) => (
-          <i key={at} data-ignored={ignored.includes(at)} style={{ height: `${(100 * size) / (largest || 1)}%` }} />
+        {changes.map((size, index) => (
+          <i
+            key={index}
+            data-ignored={ignored.includes(index)}
+            style={{ height: `${(100 * size) / (largest || 1)}%` }}
+          />
         ))}
       </div>
     </section>

@@ -57,7 +57,8 @@ function* augmentedBatches(
   for (const index of chosen) {
     yield {
       indices: new Array<number>(times).fill(index),
-      // For known results of the frozen layers, nobody needs the copies. They take longer than all the rest of the step.
+      // For known results of the frozen layers, nobody needs the copies. They take longer than all the rest of the
+      // step.
       get generatedInputs() {
         return toPixelValues(copiesOf(images, index, task, spec), table);
       },
@@ -115,4 +116,3 @@ export function toPixelValues(images: Images, table: readonly Float32Array[]): F
   }
   return out;
 }
-export { crc32 } from '../crc32'; // MOVED

@@ -1,18 +1,17 @@
-/** The controls with which a person adds own rows of a table, or texts to classify, for a run's model. */
+/**
+ * The controls with which a person adds rows of a table for a run's model. `OwnTraining` predicts and trains on them.
+ */
+
 import type { JSX } from 'preact';
-import { useEffect, useRef } from 'preact/hooks';
-import { BYTES, TOKENIZER } from '../../schemas/generated/constants';
-import type { Manifest, TextClassifierSpec } from '../../schemas/generated/manifest';
-import type { Scaling, TableSchema } from '../../schemas/generated/tables';
+import { useEffect } from 'preact/hooks';
+import { Scaling, TableSchema } from '../../schemas/generated/tables';
 import { type Column, encodeRows, isRequired } from '../../tables/encode';
-import { decodeFile, encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
-import { writeTokens, writeVectors } from '../../training/safetensors';
-import { nearest } from '../../training/selection';
-import { useLoaded, useModel } from '../context';
-import { shortList } from '../format';
+import { nearest } from '../../training/levels';
+import { writeVectors } from '../../training/shards';
+import { useModel } from '../context';
 import type { OpenRun } from '../model';
-import { ExternalText, FileButton, Problem } from '../parts/elements';
-import type { OwnList, Row } from './examples';
+import { ExternalText, FileButton } from '../parts/elements';
+import { OwnList, type Row } from './examples';
 import { OwnTraining } from './training';
 
 interface RowsProps {
@@ -56,10 +55,10 @@ export function OwnRows({ run, schema, scaling, classes }: RowsProps): JSX.Eleme
 
 const Cells = ({ columns, row }: { columns: readonly Column[]; row: Row }): JSX.Element => (
   <dl class="cells">
-    {columns.map(({ name }, at) => (
+    {columns.map(({ name }, index) => (
       <div key={name}>
         <dt>{name}</dt>
-        <dd>{row[at] || '–'}</dd>
+        <dd>{row[index] || '–'}</dd>
       </div>
     ))}
   </dl>
@@ -70,14 +69,14 @@ function RowForm({ columns, onAdd }: { columns: readonly Column[]; onAdd: (row: 
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();
     const form = new FormData(event.currentTarget as HTMLFormElement);
-    onAdd(columns.map((_, at) => String(form.get(`column-${at}`) ?? '')));
+    onAdd(columns.map((_, index) => String(form.get(`column-${index}`) ?? '')));
   };
   return (
     <form class="row-form" onSubmit={submit} aria-label="A row of the table">
-      {columns.map((column, at) => (
+      {columns.map((column, index) => (
         <label key={column.name}>
           <ExternalText>{column.name}</ExternalText>
-          <CellInput column={column} name={`column-${at}`} />
+          <CellInput column={column} name={`column-${index}`} />
         </label>
       ))}
       <button type="submit">Add this row</button>
@@ -132,15 +131,10 @@ async function addCsv(
   const read = await Promise.all(
     files.map(async (file) => readCsv(file.name, new Uint8Array(await file.arrayBuffer()), schema)),
   );
-  await own.add(
-    read.flatMap(({ rows }) =>
-      rows.map(({ cells, label }) => ({ item: cells, label: classOf(label, schema, classes) })),
-    ),
-    read
-      .map(({ problem }) => problem)
-      .join(' ')
-      .trim(),
-  );
+  const rows = read.flatMap((file) => file.rows);
+  const examples = rows.map(({ cells, label }) => ({ item: cells, label: classOf(label, schema, classes) }));
+  const problems = read.map(({ problem }) => problem);
+  await own.add(examples, problems.join(' ').trim());
 }
 
 /** Return the class that a cell of the label column names, or null if there is none. */
@@ -149,76 +143,7 @@ function classOf(cell: string, { label }: TableSchema, classes: readonly string[
     const quantity = cell === '' ? NaN : Number(cell);
     return Number.isNaN(quantity) ? null : classes[nearest(label.levels, quantity)]!;
   }
+  if (classes.includes(cell)) return cell;
   const word = cell.toLowerCase();
-  return classes.find((name) => name === cell) ?? classes.find((name) => name.toLowerCase() === word) ?? null;
-}
-
-/** Write a text, or add a file with a text in each line. */
-export function OwnTexts({
-  run,
-  manifest,
-  texts,
-}: {
-  run: OpenRun;
-  manifest: Manifest;
-  texts: TextClassifierSpec;
-}): JSX.Element {
-  const own = useModel().own.texts;
-  const input = useRef<HTMLTextAreaElement>(null);
-  const tokenizer = manifest.files[TOKENIZER] ?? null;
-  const { value: encoder, problem } = useLoaded(tokenizer?.sha256 ?? 'bytes', async () => {
-    if (texts.vocabulary === BYTES) return { encode: encodeBytes };
-    if (tokenizer === null) throw new Error('the model has none');
-    const bytes = await run.object(tokenizer);
-    return bytes && { encode: await encoderOf(new TextDecoder().decode(bytes)) };
-  });
-  useEffect(() => {
-    if (encoder === null) return;
-    const format = JSON.stringify([tokenizer?.sha256, texts.tokens]);
-    void own.convertTo(format, (chosen) => writeTokens(encodeTexts(chosen, texts.tokens, encoder.encode)));
-  }, [own, encoder]);
-  const addFiles = (files: readonly File[]): void => void addLines(own, files);
-  const submit = (event: Event): void => {
-    event.preventDefault();
-    const { value } = input.current!;
-    if (value.trim() === '') return;
-    void own.add([{ item: value.trim(), label: null }]);
-    input.current!.value = '';
-    input.current!.focus();
-  };
-  return (
-    <OwnTraining
-      run={run}
-      noun="texts"
-      own={own}
-      classes={texts.classes}
-      onFiles={addFiles}
-      titleOf={(_, index) => `text ${index + 1}`}
-      renderItem={(text) => <p>{text}</p>}
-    >
-      <p class="lead">
-        Write a text, or add a file with one text in each line. The model knows these classes:{' '}
-        {shortList(texts.classes, 40)}.
-      </p>
-      {problem !== '' && <Problem>The run's tokenizer cannot be used: {problem}</Problem>}
-      <form class="text-form" onSubmit={submit}>
-        <textarea ref={input} rows={3} aria-label="Your text" />
-        <button type="submit">Add this text</button>
-      </form>
-      <div class="tools">
-        <FileButton label="Add a text file" accept=".txt,text/plain" onChoose={addFiles} />
-      </div>
-    </OwnTraining>
-  );
-}
-
-/** Add each line of the files as a text, and name the files that are empty. */
-async function addLines(own: OwnList<string>, files: readonly File[]): Promise<void> {
-  const read = files.map(async (file) => decodeFile(new Uint8Array(await file.arrayBuffer())).split(/\r?\n/));
-  const texts = (await Promise.all(read)).map((lines) => lines.map((line) => line.trim()).filter(Boolean));
-  const empty = files.filter((_, at) => texts[at]!.length === 0).map((file) => file.name);
-  await own.add(
-    texts.flat().map((item) => ({ item, label: null })),
-    empty.length === 0 ? '' : `These files have no text: ${empty.join(', ')}.`,
-  );
+  return classes.find((name) => name.toLowerCase() === word) ?? null;
 }

@@ -1,14 +1,18 @@
-/** The phone as a client: a visitor that fills its place in each round, and classifies photos. */
+/**
+ * The training client of a pupil's phone. It takes part in the lesson's run as a visitor, which means that it brings
+ * its own examples to each round. `Phone` gives it the photos as a shard, the bytes that the training worker takes.
+ */
 import type { GatewayApi } from '../../gateway/api';
 import { bytesOf } from '../../schemas/bytes';
-import { type ImageSpec, Manifest } from '../../schemas/generated/manifest';
 import { MOST_THINGS } from '../../schemas/generated/lesson';
+import { type ImageSpec, Manifest } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
 import { TabClient } from '../../tab/tab_client';
 import { type Target, targetOf, toImages } from '../../training/image_files';
-import type { Guess } from '../../training/own_examples';
-import { writeImages } from '../../training/safetensors';
-import type { TrainerEvent, WorkerLike } from '../../training/trainer';
+import type { Guess } from '../../training/logits';
+import type { WorkerLike } from '../../training/restarting_worker';
+import { writeImages } from '../../training/shards';
+import type { TrainerEvent } from '../../training/trainer';
 
 const TICK_MS = 1_000;
 
@@ -16,13 +20,17 @@ const TICK_MS = 1_000;
 export type Guesses = readonly (readonly Guess[])[];
 export type Photos = readonly (Blob | ImageData)[];
 
-export class Learner extends TabClient {
+export class LessonClient extends TabClient {
   readonly #api: GatewayApi;
+  /** The size of image that the model takes, with the digest of the model's manifest. */
   #target: { readonly artifacts: string; readonly target: Target } | null = null;
   #pixels = new WeakMap<object, Uint8Array>();
   #onGuess: (event: Extract<TrainerEvent, { type: 'guessed' | 'no.guess' }>) => void = () => undefined;
 
-  /** All tabs of a seat have the ID of its token as their name, so the newest one replaces the others. */
+  /**
+   * Name the client after the ID in the phone's token. All tabs of a phone share it, so the newest one replaces the
+   * others.
+   */
   constructor(api: GatewayApi, onChange: () => void) {
     super({
       gateway: api.base,

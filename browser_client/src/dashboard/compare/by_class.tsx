@@ -1,0 +1,69 @@
+/** The table that compares runs class by class, on all held-out examples. */
+import type { ComponentChildren, JSX } from 'preact';
+import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/class_measures';
+import type { ClassMeasure } from '../../runs/criterion';
+import { type ClassResults, displayName } from '../../runs/details';
+import { DEFAULT_KIND } from '../../schemas/generated/constants';
+import { MEASURES } from '../../schemas/generated/measures';
+import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
+import { capital, changeText, formatPoints, NONE, percent } from '../format';
+import type { Loadable } from '../loading';
+import { metricBy, toneOfGain } from '../metric';
+import { MAX_CLASSES } from '../parts/class_measures';
+import { Card } from '../parts/elements';
+import { useFirstRows } from '../parts/tables';
+import { useDetails } from '../run_objects';
+import { ByRun, type Compared, MAX_RUNS } from './by_run';
+
+/** Show one measure of each class, rare classes first. Without a `measure`, it is the class's accuracy, or recall. */
+export function ByClass({ names, runs, measure }: Compared & { measure: ClassMeasure | null }): JSX.Element | null {
+  // Preact needs the same number of hooks in each rendering, whatever the number of runs.
+  const padded = Array.from({ length: MAX_RUNS }, (_, index) => runs[index] ?? runs[0]!);
+  const loaded = padded.map((run) => useDetails(run)).slice(0, runs.length);
+  const base = loaded.map((details) => classesIn(details, 'base'));
+  const latest = loaded.map((details) => classesIn(details, 'updated'));
+  const leading = latest.flatMap((classes, index) => leadingClasses(classes, runs[index]!.playback.view));
+  const classes = [...new Set([...leading, ...latest.flat()].map(({ name }) => name))];
+  const [shown, more] = useFirstRows(classes, MAX_CLASSES, 'classes');
+  if (classes.length === 0) return null;
+  const title = `${measure === null ? 'Accuracy' : capital(CLASS_MEASURES[measure])} by class`;
+  const cell = (name: string, runIndex: number): ComponentChildren => {
+    const before = base[runIndex]!.find((measured) => measured.name === name);
+    const after = latest[runIndex]!.find((measured) => measured.name === name);
+    return before && after ? changeCell(before, after, measure) : NONE;
+  };
+  return (
+    <Card title={title} id="by-class">
+      <ByRun
+        label={title}
+        first="Class"
+        names={names}
+        rows={shown.map((name) => ({ name: displayName(name), cells: runs.map((_, index) => cell(name, index)) }))}
+      />
+      {more}
+    </Card>
+  );
+}
+
+function classesIn({ value, isLoading }: Loadable<ClassResults>, model: 'base' | 'updated'): readonly MeasuredClass[] {
+  // While loading, the value can be that of a run that was removed from the comparison.
+  return value === null || isLoading ? [] : measuredClasses(value, model);
+}
+
+/** Show a class's value with the latest model, and its change since the base model. */
+function changeCell(base: MeasuredClass, latest: MeasuredClass, measure: ClassMeasure | null): ComponentChildren {
+  const before = base[measure ?? 'recall'];
+  const after = latest[measure ?? 'recall'];
+  if (before === null || after === null) return NONE;
+  const { examples } = latest;
+  if (measure === null && examples < FEW_CLASS_EXAMPLES) return changeText(before, after, examples);
+  const gained = after - before;
+  const isPercentage = measure === null || MEASURES[measure].unit !== 'plain';
+  const plain = isPercentage ? null : metricBy(measure, DEFAULT_KIND);
+  return (
+    <>
+      {plain ? plain.text(after) : percent(after)}{' '}
+      <small data-tone={toneOfGain(gained)}>{plain ? plain.change(gained) : formatPoints(100 * gained)}</small>
+    </>
+  );
+}

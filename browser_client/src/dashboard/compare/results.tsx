@@ -1,0 +1,114 @@
+/** The table that compares the results of runs: what their models score, and what that has cost. */
+import type { ComponentChildren, JSX } from 'preact';
+import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
+import { valueIn } from '../../runs/criterion';
+import { duration, formatSeconds } from '../../runs/durations';
+import { privacyText } from '../../runs/privacy';
+import type { RunView } from '../../runs/run_view';
+import { usualSeconds } from '../../runs/timing';
+import { DEFAULT_KIND } from '../../schemas/generated/constants';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { byteSize, capital, counted, NONE, quantity } from '../format';
+import { criteriaOf, metricBy, metricOf, sharedName } from '../metric';
+import { Card } from '../parts/elements';
+import { roundsText } from '../run/progress_text';
+import { wordingOf } from '../wording';
+import { ByRun, type Compared, type ComparedRow } from './by_run';
+
+export function Results({ names, runs }: Compared): JSX.Element {
+  const views = runs.map(({ playback }) => playback.view);
+  const status = { name: 'status', cells: views.map((view) => view.status) };
+  let rows: ComparedRow[] = [status, ...scoreRows(views), ...costRows(views)];
+  // A run with places may have no evaluations, which would leave several rows empty.
+  if (views[0]!.has.places) rows = rows.filter(({ cells }) => cells.some((cell) => cell !== NONE));
+  return (
+    <Card title="Results" id="results">
+      <ByRun
+        label="Results"
+        first="Result"
+        names={names}
+        rows={rows.map(({ name, cells }) => ({ name: capital(name), cells }))}
+      />
+    </Card>
+  );
+}
+
+function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
+  const metricName = sharedName(views.map(({ kind }) => kind));
+  const latest = (criterion: string): string[] => views.map((view) => latestText(view, criterion));
+  if (views.some(isMeasuredOnHalf)) yield { name: 'measured on', cells: views.map(examplesText) };
+  yield { name: `latest ${metricName}`, cells: latest(DEFAULT_CRITERION).map(emphasised) };
+  const unit = metricName === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange;
+  yield { name: `${unit} vs. base model`, cells: views.map(gainText) };
+
+  const further = criteriaOf(views).filter((criterion) => criterion !== DEFAULT_CRITERION);
+  if (views.some(({ best_by }) => best_by === 'loss')) further.unshift('loss');
+  for (const criterion of further) {
+    yield { name: `latest ${metricBy(criterion, DEFAULT_KIND).name}`, cells: latest(criterion) };
+  }
+  const isByAccuracy = views.every(({ best_by }) => best_by === DEFAULT_CRITERION);
+  yield {
+    name: isByAccuracy ? `best ${metricName}` : 'best model',
+    cells: views.map((view) => bestText(view, !isByAccuracy)),
+  };
+}
+
+function* costRows(views: readonly RunView[]): Generator<ComparedRow> {
+  if (views.some(({ has }) => has.budget)) yield { name: 'privacy', cells: views.map(privacyText) };
+  yield { name: 'rounds completed', cells: views.map(roundsText) };
+  yield { name: 'users', cells: views.map(usersText) };
+  yield { name: 'uploaded', cells: views.map(({ cost }) => byteSize(cost.total.bytes_up)) };
+  yield { name: 'downloaded', cells: views.map(({ cost }) => byteSize(cost.total.bytes_down)) };
+  yield { name: 'median round duration', cells: views.map(usualDurationText) };
+  yield { name: 'total duration', cells: views.map(totalDurationText) };
+}
+
+const emphasised = (text: string): ComponentChildren => (text === NONE ? text : <b class="main-result">{text}</b>);
+
+/** Return whether half of the held-out examples decide on stopping, so that only the other half gives the result. */
+const isMeasuredOnHalf = (view: RunView): boolean => keptRounds(view).some((scored) => isIndependent(view, scored));
+
+const examplesText = (view: RunView): string =>
+  isMeasuredOnHalf(view) ? 'half of the held-out examples' : 'all held-out examples';
+
+function valueOf(view: RunView, model: ScoredRound | undefined, criterion: string): number | null {
+  return model === undefined ? null : valueIn(resultOf(view, model), criterion, view.best_by);
+}
+
+function latestText(view: RunView, criterion: string): string {
+  const value = valueOf(view, keptRounds(view).at(-1), criterion);
+  return metricBy(criterion, view.kind).text(value);
+}
+
+/** Format the change from the base model to the latest one, if the two can be compared. */
+function gainText(view: RunView): string {
+  if (!view.has.interim_models) return NONE;
+  const models = keptRounds(view);
+  const base = valueOf(view, models[0], DEFAULT_CRITERION);
+  const latest = valueOf(view, models.at(-1), DEFAULT_CRITERION);
+  if (base === null || latest === null || !areComparable(view, 0, models.at(-1)!.round)) return NONE;
+  return metricOf(view.kind).change(latest - base);
+}
+
+/** Format the value by which the run has chosen its best model, and name that model. */
+function bestText(view: RunView, namesMetric: boolean): string {
+  const best = bestRound(view);
+  if (best === null) return NONE;
+  const metric = metricBy(view.best_by, view.kind);
+  const value = metric.text(valueOf(view, best, view.best_by));
+  const text = `${value}, ${wordingOf(view.has).bestModel(best.round)}`;
+  return namesMetric ? `${metric.name} ${text}` : text;
+}
+
+const usersText = ({ users, visitors }: RunView): string =>
+  visitors ? quantity(visitors.totals.size, 'visitors') : counted(users);
+
+function usualDurationText(view: RunView): string {
+  const usual = usualSeconds(view.rounds.values());
+  return usual === null ? NONE : formatSeconds(usual);
+}
+
+function totalDurationText({ started_at, last_at }: RunView): string {
+  if (started_at === null) return NONE;
+  return duration((Date.parse(last_at!) - Date.parse(started_at)) / 1000);
+}

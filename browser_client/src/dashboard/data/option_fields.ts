@@ -1,0 +1,165 @@
+/**
+ * Chooses the options that the form offers for reading uploaded data, such as the label column or the decimal sign.
+ * They depend on the gateway's summary of the data. options.tsx draws them.
+ */
+import { DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
+
+export interface OptionField {
+  /** Name of the option in the gateway. */
+  readonly name: string;
+  readonly label: string;
+  readonly help: string;
+  /** Values with their texts. An empty value leaves the choice to the gateway. */
+  readonly choices: readonly (readonly [string, string])[];
+  /** The value that the gateway has chosen by itself, if it is one of `choices`. */
+  readonly found: string;
+  /** True for options that few people need. */
+  readonly more?: boolean;
+  /** If other values than `choices` are possible: the text of the choice to type one. */
+  readonly other?: string;
+}
+
+/** Return choices whose texts are their values. */
+export const same = (names: readonly string[]): readonly (readonly [string, string])[] =>
+  names.map((name) => [name, name]);
+const AUTOMATIC_CHOICE = ['', 'automatic'] as const;
+
+/** Levels of folders whose names can be the classes of images or texts. */
+const LEVELS = [
+  ['1', 'the outer folders'],
+  ['2', 'the folders in them'],
+  ['3', 'one level deeper'],
+  ['1+2', 'the outer folders with those in them'],
+] as const;
+
+/** Texts of values, by the name of their option. Other values are shown as they are. */
+const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  classes_from: Object.fromEntries(LEVELS),
+  split: { 'by-user': 'whole users', 'within-users': 'examples of every user' },
+  model: {
+    [SMALL_MODEL]: 'a small model',
+    'timm/mobilenetv3_small_100.lamb_in1k': 'MobileNet, for few photos',
+    'google/vit-base-patch16-224': 'ViT-base',
+  },
+  labeller: {
+    truth: "the folders' names",
+    'model:microsoft/resnet-50': 'microsoft/resnet-50',
+    openai: 'OpenAI API',
+  },
+};
+const OTHER_MODEL = 'another model …';
+
+/** Labels and help of the options. A question can be about any of them. */
+const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
+  label: ['Predicted column', 'The model learns to predict this column from the others.'],
+  predict: ['Predict as', 'One of several classes, or an amount.'],
+  user: ['Column with users', 'The rows of one person or place train together, as on their own device.'],
+  split: ['Held out', 'A model does better for users that it has trained on than for new ones.'],
+  text: ['Column with texts', 'The model learns to classify these texts.'],
+  classes_from: ['Classes', 'The folders whose names are the classes.'],
+  decimal: ['Decimal sign', 'The sign before the decimals of a number.'],
+  dates: ['Order of dates', 'Whether 05/01/2024 is in January or in May.'],
+  gaps: ['Rows with gaps', 'Rows in which a number is missing.'],
+  encoding: ['Encoding', 'How the file stores letters. Change this if accents are wrong.'],
+  read_as: ['Read as', 'A table with rows, or a text that the model learns to continue.'],
+  label_marks: ['Labels such as NA', 'A class like the others, or a gap in a row that is skipped.'],
+  sheet: ['Sheet', 'The sheet of the spreadsheet.'],
+  model: [
+    'Model',
+    'A small one needs hundreds of photos, MobileNet about ten of each class. ViT-base knows 1,000 things.',
+  ],
+  labeller: ['Labels', 'Who says what each photo shows: the names of the folders, or another model.'],
+};
+
+const fieldFor = (
+  name: string,
+  choices: OptionField['choices'],
+  rest: Partial<Pick<OptionField, 'found' | 'more'>> = {},
+): OptionField => {
+  const [label, help] = TEXTS[name] ?? [name.replaceAll('_', ' '), ''];
+  return {
+    name,
+    label,
+    help,
+    choices: choices.map(([value, text]) => [value, VALUES[name]?.[value] ?? text]),
+    found: '',
+    ...(name === 'model' && { other: OTHER_MODEL }),
+    ...rest,
+  };
+};
+
+/** Return the options that fit these data, as far as they are known. */
+export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
+  if (summary === null) return [];
+  const fields = summary.label === '' ? fieldsOfExamples(summary) : fieldsOfRows(summary);
+  const split = fieldFor('split', [AUTOMATIC_CHOICE, ...same(['by-user', 'within-users'])]);
+  return summary.owners > 0 ? [...fields, split] : fields;
+}
+
+/** Return the options for the rows of a table. */
+function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
+  const { label, user, columns, left_out: leftOut, quantity, decimal } = summary;
+  const names = [label, user, ...[...columns, ...leftOut].map(({ name }) => name)].filter((name) => name !== '');
+  const all = same([...new Set(names)]);
+  return [
+    fieldFor('label', all, { found: label }),
+    fieldFor(
+      'predict',
+      [
+        ['classes', 'classes'],
+        ['quantity', 'a quantity'],
+      ],
+      { found: quantity === null ? 'classes' : 'quantity' },
+    ),
+    fieldFor('user', [['', 'none: simulate users'], ...all.filter(([name]) => name !== label)], { found: user }),
+    fieldFor(
+      'decimal',
+      [
+        ['', `automatic (${decimal})`],
+        ['.', 'point: 1.5'],
+        [',', 'comma: 1,5'],
+      ],
+      { more: true },
+    ),
+    fieldFor(
+      'dates',
+      [AUTOMATIC_CHOICE, ['day-first', 'day first: 31/12/2024'], ['month-first', 'month first: 12/31/2024']],
+      {
+        more: true,
+      },
+    ),
+    fieldFor('gaps', [AUTOMATIC_CHOICE, ['skip', 'skip them'], ['fill', "fill in the column's mean"]], { more: true }),
+    fieldFor('encoding', [AUTOMATIC_CHOICE, ...same(['utf-8', 'cp1252', 'cp1250', 'cp1251', 'shift_jis', 'gb18030'])], {
+      more: true,
+    }),
+  ];
+}
+
+/** Return the options for images and texts, which may come from folders or from a table. */
+function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary): readonly OptionField[] {
+  const columns = [AUTOMATIC_CHOICE, ...same(names)];
+  if (names.length > 0) return ['label', 'text', 'user'].map((name) => fieldFor(name, columns));
+  const levels = fieldFor('classes_from', [AUTOMATIC_CHOICE, ...LEVELS]);
+  if (kind === 'texts' || kind === 'windows')
+    return [levels, fieldFor('read_as', [AUTOMATIC_CHOICE, ['text', 'texts to continue']])];
+  if (kind !== 'images') return [];
+  const choices = photos && [
+    fieldFor('model', same(photos.models), { found: photos.model }),
+    fieldFor('labeller', same(photos.labellers), { found: photos.labeller }),
+  ];
+  return [...(choices ?? []), levels];
+}
+
+/** Add the option that the gateway asks about to `fields`, or give it the choices that the question names. */
+export function asking(
+  fields: readonly OptionField[],
+  asked: string,
+  choices: readonly string[],
+): readonly OptionField[] {
+  if (asked === '') return fields;
+  const existing = fields.find(({ name }) => name === asked);
+  const field = { ...fieldFor(asked, same(choices)), more: existing?.more ?? false };
+  if (existing === undefined) return [...fields, field];
+  if (choices.length === 0) return fields;
+  return fields.map((other) => (other === existing ? field : other));
+}

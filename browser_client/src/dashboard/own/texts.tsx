@@ -1,0 +1,93 @@
+/**
+ * The controls with which a person adds texts for a run's model to classify. `OwnTraining` predicts and trains on them.
+ */
+import type { JSX } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
+import { BYTES, TOKENIZER } from '../../schemas/generated/constants';
+import { Manifest, TextClassifierSpec } from '../../schemas/generated/manifest';
+import { decodeFile } from '../../texts/decode';
+import { encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
+import { writeTokens } from '../../training/shards';
+import { useModel } from '../context';
+import { shortList } from '../format';
+import { useLoaded } from '../loading';
+import type { OpenRun } from '../model';
+import { FileButton, Problem } from '../parts/elements';
+import { OwnList } from './examples';
+import { OwnTraining } from './training';
+
+/** Write a text, or add a file with a text in each line. */
+export function OwnTexts({
+  run,
+  manifest,
+  texts,
+}: {
+  run: OpenRun;
+  manifest: Manifest;
+  texts: TextClassifierSpec;
+}): JSX.Element {
+  const own = useModel().own.texts;
+  const input = useRef<HTMLTextAreaElement>(null);
+  const tokenizer = manifest.files[TOKENIZER] ?? null;
+  const { value: encoder, problem } = useLoaded(tokenizer?.sha256 ?? 'bytes', async () => {
+    if (texts.vocabulary === BYTES) return { encode: encodeBytes };
+    if (tokenizer === null) throw new Error('the model has none');
+    const bytes = await run.object(tokenizer);
+    return bytes && { encode: await encoderOf(new TextDecoder().decode(bytes)) };
+  });
+  useEffect(() => {
+    if (encoder === null) return;
+    const format = JSON.stringify([tokenizer?.sha256, texts.tokens]);
+    void own.convertTo(format, (chosen) => writeTokens(encodeTexts(chosen, texts.tokens, encoder.encode)));
+  }, [own, encoder]);
+  const addFiles = (files: readonly File[]): void => void addLines(own, files);
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    const { value } = input.current!;
+    if (value.trim() === '') return;
+    void own.add([{ item: value.trim(), label: null }]);
+    input.current!.value = '';
+    input.current!.focus();
+  };
+  return (
+    <OwnTraining
+      run={run}
+      noun="texts"
+      own={own}
+      classes={texts.classes}
+      onFiles={addFiles}
+      titleOf={(_, index) => `text ${index + 1}`}
+      renderItem={(text) => <p>{text}</p>}
+    >
+      <p class="lead">
+        Write a text, or add a file with one text in each line. The model knows these classes:{' '}
+        {shortList(texts.classes, 40)}.
+      </p>
+      {problem !== '' && <Problem>The run's tokenizer cannot be used: {problem}</Problem>}
+      <form class="text-form" onSubmit={submit}>
+        <textarea ref={input} rows={3} aria-label="Your text" />
+        <button type="submit">Add this text</button>
+      </form>
+      <div class="tools">
+        <FileButton label="Add a text file" accept=".txt,text/plain" onChoose={addFiles} />
+      </div>
+    </OwnTraining>
+  );
+}
+
+/** Add each line of the files as a text, and name the files that are empty. */
+async function addLines(own: OwnList<string>, files: readonly File[]): Promise<void> {
+  const texts = await Promise.all(files.map(linesOf));
+  const empty = files.filter((_, index) => texts[index]!.length === 0).map((file) => file.name);
+  await own.add(
+    texts.flat().map((item) => ({ item, label: null })),
+    empty.length === 0 ? '' : `These files have no text: ${empty.join(', ')}.`,
+  );
+}
+
+/** Return the lines of a file that are not blank. */
+async function linesOf(file: File): Promise<string[]> {
+  const content = decodeFile(new Uint8Array(await file.arrayBuffer()));
+  const lines = content.split(/\r?\n/).map((line) => line.trim());
+  return lines.filter((line) => line !== '');
+}

@@ -1,0 +1,109 @@
+/**
+ * Shows each event of a run as one line, with its time, its type and a summary. The line links to the event's details.
+ */
+import type { JSX } from 'preact';
+import { contentsOf } from '../../runs/contents';
+import { type Entry, idsOf } from '../../runs/entry';
+import { problemOf } from '../../runs/real_users';
+import { EXCUSED } from '../../schemas/generated/events';
+import { useRunName } from '../context';
+import { clockTime, NAMES_IN_A_LINE, quantity, shortList } from '../format';
+import { scoreText } from '../metric';
+import { endReason } from '../run/progress_text';
+import { wordingOf } from '../wording';
+import { ExternalText, Link } from './elements';
+
+export function EventList({ entries }: { entries: readonly Entry[] }): JSX.Element {
+  return (
+    <ol class="events">
+      {entries.map((entry) => (
+        <li key={entry.sequence}>
+          <EventRow entry={entry} />
+        </li>
+      ))}
+    </ol>
+  );
+}
+
+export function EventRow(props: {
+  entry: Entry;
+  filter?: string;
+  /** Sequence of the event whose details are open. */
+  opened?: number | null;
+}): JSX.Element {
+  const { entry, filter = '', opened = null } = props;
+  const run = useRunName();
+  return (
+    <Link
+      to={{ view: 'events', run, filter, sequence: entry.sequence }}
+      class="event"
+      aria-current={opened === entry.sequence ? 'page' : undefined}
+    >
+      <time>{clockTime(entry.time)}</time>
+      <b data-tone={eventTone(entry)}>{entry.type}</b>
+      <span>
+        <ExternalText>{summaryOf(entry)}</ExternalText>
+      </span>
+    </Link>
+  );
+}
+
+/** Return whether an event is coloured as good or as bad news. */
+export function eventTone({ type, event }: Entry): 'loss' | 'gain' | undefined {
+  if (event?.type === 'fedbus.run.finished') return event.data.status === 'completed' ? 'gain' : 'loss';
+  if (event?.type === 'fedbus.user.joined') return event.data.problem === null ? undefined : 'loss';
+  if (event?.type === 'fedbus.user.evaluated') return undefined;
+  if (event?.type === 'fedbus.update.rejected' && event.data.attempt === EXCUSED) return undefined;
+  if (event?.type === 'fedbus.evaluation.failed' && event.data.reason.startsWith('no scores')) return undefined;
+  if (/rejected|failed/.test(type)) return 'loss';
+  return /published|evaluated/.test(type) ? 'gain' : undefined;
+}
+
+/** Summarise the event's data. Types without a summary of their own show only the round and user. */
+export function summaryOf(entry: Entry): string {
+  const { event } = entry;
+  const { round, user } = idsOf(entry);
+  const ids = [];
+  if (round !== undefined) ids.push(`round ${round}`);
+  if (user) ids.push(user);
+  const where = ids.join(', ');
+  switch (event?.type) {
+    case 'fedbus.run.started':
+      return wordingOf(contentsOf(event.data)).plan(event.data);
+    case 'fedbus.update.submitted':
+      return event.data.client === user ? where : `${where} by ${event.data.client}`;
+    case 'fedbus.user.joined':
+      return `${where}: ${problemOf(event.data) || 'takes part'}`;
+    case 'fedbus.user.evaluated':
+      return `${where}: ${event.data.score ? scoreText(event.data.score) : problemOf(event.data)}`;
+    case 'fedbus.update.rejected':
+      if (event.data.attempt === EXCUSED) return `${where} is excused: ${event.data.reason}`;
+      return `${where}: ${event.data.reason} [${event.data.code}]`;
+    case 'fedbus.round.planned': {
+      const { users, carried, quorum } = event.data;
+      const earlier = users === 0 ? `, ${carried} of earlier rounds` : '';
+      return `${where}: ${quantity(users, 'tasks')}${earlier}, quorum ${quorum}`;
+    }
+    case 'fedbus.helper.joined':
+      return event.data.helper;
+    case 'fedbus.seals.checked': {
+      const { helper, bad, refusal } = event.data;
+      const outcome = bad.length === 0 ? 'no bad seal' : `leaves out ${shortList(bad, NAMES_IN_A_LINE)}`;
+      return `${where} by ${helper}: ${refusal || outcome}`;
+    }
+    case 'fedbus.masks.summed':
+      return `${where} by ${event.data.helper}`;
+    case 'fedbus.model.published':
+      return event.data.privacy?.epsilon ? `${where}: ε ${event.data.privacy.epsilon} so far` : where;
+    case 'fedbus.round.closed':
+    case 'fedbus.round.failed':
+    case 'fedbus.evaluation.failed':
+      return `${where}: ${endReason(event.data.reason)}`;
+    case 'fedbus.model.evaluated':
+      return `${where}: ${scoreText(event.data.updated)}`;
+    case 'fedbus.run.finished':
+      return event.data.reason === '' ? event.data.status : `${event.data.status}: ${event.data.reason}`;
+    default:
+      return where;
+  }
+}

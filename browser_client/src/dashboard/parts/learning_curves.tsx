@@ -1,0 +1,94 @@
+/** The chart of how a run's models improve, with the controls that choose its criterion (such as F1) and its x axis. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
+import { roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
+import { DEFAULT_KIND } from '../../schemas/generated/constants';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { capital } from '../format';
+import { criteriaOf, measuredOn, metricBy, reportedCriteria, thingsOf } from '../metric';
+import { type Curve, LineChart } from './charts';
+import { Choice } from './elements';
+
+/** Number of rounds by which the x axis of a run grows at a time. */
+const AXIS_GROWTH = 10;
+
+/** Return the end of a run's x axis. It grows with the completed rounds, up to all rounds of the run. */
+export function lastRoundOfAxis(done: number, needed: number): number {
+  const nextMultiple = AXIS_GROWTH * (Math.floor(done / AXIS_GROWTH) + 1);
+  return Math.max(1, Math.min(needed, nextMultiple));
+}
+
+/** The curve of a chosen criterion, by round or by time. `baseName` names the model of round 0. */
+export function Curves({ view, baseName }: { view: RunView; baseName: string }): JSX.Element {
+  const [axis, setAxis] = useState<XAxis>('round');
+  const criteria = new Set([...criteriaOf([view]), ...reportedCriteria(view)]);
+  const [criterion, choice] = useCriterion([view], [...criteria]);
+  const metric = metricBy(criterion, view.kind);
+  const showsComingRounds = axis === 'round' && view.has.pace;
+  const end = showsComingRounds ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
+  const things = thingsOf(view.kind);
+  const points = modelCurve(view, axis, criterion);
+  const curves: Curve[] = [
+    { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour: 'accent', points },
+    { name: baseName.replace(/^the /, ''), colour: 'soft', points: baseLine(points, end), dashed: true },
+  ];
+  const onOwnExamples = criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [];
+  if (onOwnExamples.length > 0) curves.push({ name: `own ${things}`, colour: 'good', points: onOwnExamples });
+  const measured = onOwnExamples.length > 0 ? '' : measuredOn(criterion, `held-out ${things}`);
+  return (
+    <div id="curves">
+      <div class="tools">
+        {choice ?? capital(metric.name)}
+        <AxisChoice axis={axis} onChoose={setAxis} />
+      </div>
+      <LineChart
+        title={`${capital(metric.name)}${measured} by ${axis}`}
+        xLabel={axis}
+        end={end}
+        format={metric.text}
+        curves={curves}
+      />
+    </div>
+  );
+}
+
+/** Repeat the base model's value at every point, so that the legend always shows it beside the latest model. */
+function baseLine(points: Curve['points'], end = 0): Curve['points'] {
+  if (points.length === 0) return [];
+  const [firstX, baseValue] = points[0]!;
+  if (firstX !== 0) return [];
+  const xs = new Set([...points.map(([x]) => x), end]);
+  return [...xs].map((x) => [x, baseValue]);
+}
+
+/**
+ * Return the criterion of curves, and the list to choose it from if there are several. At first it is the `best_by`
+ * that the runs share. By default the loss is no choice, because it has its own chart.
+ */
+export function useCriterion(
+  views: readonly RunView[],
+  criteria = criteriaOf(views),
+): readonly [string, JSX.Element | null] {
+  const [chosen, setChosen] = useState('');
+  const isShared = (option: string): boolean => views.every(({ best_by }) => best_by === option);
+  const byDefault = criteria.find(isShared) ?? criteria[0] ?? 'loss';
+  const criterion = criteria.includes(chosen) ? chosen : byDefault;
+  const kind = views.length === 1 ? views[0]!.kind : DEFAULT_KIND;
+  const list = (
+    <select aria-label="Metric" value={criterion} onChange={(event) => setChosen(event.currentTarget.value)}>
+      {criteria.map((option) => (
+        <option key={option} value={option}>
+          {capital(metricBy(option, kind).name)}
+        </option>
+      ))}
+    </select>
+  );
+  return [criterion, criteria.length > 1 ? list : null];
+}
+
+/** Choose the x axis of curves. */
+export function AxisChoice({ axis, onChoose }: { axis: XAxis; onChoose: (axis: XAxis) => void }): JSX.Element {
+  const options = { round: 'By round', time: 'By time' };
+  return <Choice label="Horizontal axis" options={options} chosen={axis} onChoose={onChoose} />;
+}

@@ -1,0 +1,43 @@
+/**
+ * Finds out on which terms this tab could train for a run.
+ *
+ * A protected run masks updates, and only its helpers together can unmask their sum. Each helper signs a statement of
+ * the run's terms, such as its noise. The run's offer is what the tab concludes after it has verified these statements.
+ * A plain run has no helpers, and its terms are null.
+ */
+import { createContext } from 'preact';
+import { type Offer, offerOf } from '../../privacy/offer';
+import { type Policy, type Terms, whyRefused, whyTooWeak } from '../../privacy/policy';
+import { useModel } from '../context';
+import { useLoaded } from '../loading';
+
+export const PLAIN_OFFER: Offer = { state: 'open', terms: null };
+
+/** The offer that the page for own examples shows. */
+export const RunOffer = createContext<Offer | null>(null);
+
+/** Return what a run offers, or null while its statements are being verified. */
+export function useOffer(run: string): Offer | null {
+  // This is undefined while the run is not listed, and null for a plain run.
+  const helpers = useModel().runList?.find((line) => line.run === run)?.helpers;
+  const key = helpers ? JSON.stringify([run, helpers]) : null;
+  const { value: offer, problem } = useLoaded(key, async () => {
+    // Only protected runs need the code that checks signatures.
+    const { verified } = await import('../../privacy/statements');
+    return offerOf({ run, helpers: helpers! }, verified);
+  });
+  if (helpers === null) return PLAIN_OFFER;
+  if (problem !== '') return { state: 'invalid', reason: `its terms cannot be checked (${problem})` };
+  return offer;
+}
+
+/**
+ * Return why the tab does not train on these terms, or null if it does. `policy` contains the person's demands. With
+ * `isOwn`, the examples are the person's, so weak terms are an obstacle even without a demand.
+ */
+export function obstacleOf(terms: Terms | null, policy: Policy, isOwn: boolean): string | null {
+  const refusal = whyRefused(terms, policy);
+  if (refusal !== null) return refusal;
+  if (!isOwn || terms === null) return null;
+  return whyTooWeak(terms);
+}

@@ -1,0 +1,135 @@
+/** One row in the list of runs. It is drawn from the gateway's summary of the run (`RunLine`), without its events. */
+import type { JSX } from 'preact';
+import { type ListedContents, listedContents, traitsOf } from '../../runs/contents';
+import { displayName } from '../../runs/details';
+import { NO_LAST_ROUND } from '../../schemas/generated/events';
+import { RunLine } from '../../schemas/generated/gateway';
+import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import { useModel } from '../context';
+import { counted, quantity, roundName, shortList } from '../format';
+import { metricBy, metricOf, toneOf } from '../metric';
+import { wordingOf } from '../wording';
+import { Bar, Chip, ExternalText, Link } from './elements';
+import { MaskedChip } from './privacy';
+
+export function RunRow(props: {
+  line: RunLine;
+  now: number;
+  /** Whether the run is ticked for a comparison, and whether that has no room for another run. */
+  chosen: boolean;
+  full: boolean;
+  onToggle: () => void;
+}): JSX.Element {
+  const { line, now, chosen, full, onToggle } = props;
+  const { run, users, started_at: started } = line;
+  const has = listedContents(line);
+  return (
+    <tr>
+      <td class="wide">
+        <label>
+          <input
+            type="checkbox"
+            aria-label={`Compare ${run}`}
+            checked={chosen}
+            disabled={full && !chosen}
+            onChange={onToggle}
+          />
+        </label>
+      </td>
+      <th scope="row">
+        <Link to={{ view: 'run', run }}>{run}</Link> {line.is_protected && <MaskedChip />}
+        <small class="subject">
+          <ExternalText>{subjectOf(line)}</ExternalText>
+        </small>
+      </th>
+      <td>
+        <Status line={line} />
+      </td>
+      <RoundsCell line={line} has={has} />
+      <td class="run-score">
+        <LatestScore line={line} />
+        {has.interim_models && <ChosenRound line={line} />}
+      </td>
+      <td class="wide">{wordingOf(has).participants(users)}</td>
+      <td class="wide" title={new Date(started).toLocaleString()}>
+        {timeAgo((now - Date.parse(started)) / 1000)}
+      </td>
+    </tr>
+  );
+}
+
+function RoundsCell({ line: { status, models, rounds }, has }: { line: RunLine; has: ListedContents }): JSX.Element {
+  const isOpenEnded = !has.interim_models || rounds === NO_LAST_ROUND;
+  // A stop rule or a spent privacy budget completes a run early. With places, models lack because rounds were dropped.
+  const isEarly = status === 'completed' && models < rounds && !has.places;
+  const ofPlanned = isEarly ? `${models}, stopped early` : `${models} / ${rounds}`;
+  return (
+    <td class="progress wide">
+      {!isOpenEnded && <Bar label="rounds done" share={isEarly ? 1 : models / rounds} />}
+      <span>{isOpenEnded ? counted(models) : ofPlanned}</span>
+    </td>
+  );
+}
+
+/** The score of the latest model. `line.further` is a criterion that says more than the accuracy, if there is one. */
+function LatestScore({ line }: { line: RunLine }): JSX.Element {
+  const { accuracy, base_accuracy: base, further, kind } = line;
+  const metric = metricOf(kind);
+  if (further !== '') {
+    return (
+      <>
+        <ExternalText>{metricBy(further, kind).name}</ExternalText> {metricBy(further, kind).text(line.further_value)}
+        {accuracy !== null && <small class="best">accuracy {metric.text(accuracy)}</small>}
+      </>
+    );
+  }
+  // Other sites may have measured the base model.
+  const isComparable = !line.is_at_sites && line.models > 0;
+  const gain = isComparable && accuracy !== null && base !== null ? accuracy - base : null;
+  return (
+    <>
+      {traitsOf(kind).quantity && accuracy !== null && `${metric.name} `}
+      {metric.text(accuracy)}{' '}
+      {gain !== null && (
+        <small class="best" data-tone={toneOf(metric, gain)}>
+          from {metric.text(base)}
+        </small>
+      )}
+    </>
+  );
+}
+
+/** Name the best round unless it is the latest, and its criterion unless that is the one beside it. */
+function ChosenRound({ line }: { line: RunLine }): JSX.Element | null {
+  const { best_round: best, best_by, further, kind } = line;
+  if (best === null || best === line.models) return null;
+  const shownCriterion = further || DEFAULT_CRITERION;
+  const label = best_by === shownCriterion ? 'chosen' : `chosen by ${metricBy(best_by, kind).name}`;
+  return (
+    <small class="best">
+      {label}: {roundName(best)}
+    </small>
+  );
+}
+
+/** Say what the model of a run predicts. The text is empty if the gateway has not listed the classes. */
+export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' | 'classes' | 'class_count'>): string {
+  return traitsOf(kind).subject || shortList(classes.map(displayName), classes.length, class_count);
+}
+
+function Status({ line }: { line: RunLine }): JSX.Element {
+  const { clients } = useModel();
+  const needsDevice = line.status === 'running' && listedContents(line).labels;
+  if (needsDevice && clients?.length === 0) return <Chip kind="awaited">waiting for a device</Chip>;
+  return <Chip kind={line.status}>{line.status}</Chip>;
+}
+
+const SECONDS_OF_UNIT = { days: 86_400, hours: 3_600, minutes: 60 };
+
+/** Name only the largest unit, so that the list does not change every second. */
+function timeAgo(seconds: number): string {
+  for (const [unit, size] of Object.entries(SECONDS_OF_UNIT)) {
+    if (seconds >= size) return `${quantity(Math.floor(seconds / size), unit)} ago`;
+  }
+  return 'just now';
+}

@@ -1,0 +1,61 @@
+/**
+ * Shows which of the invited sites are connected. A site is an institution that trains on its own data. The gateway
+ * reports these states, so they are not part of any run's events.
+ */
+import type { JSX } from 'preact';
+import { WITHHELD } from '../../schemas/generated/events';
+import { SiteState } from '../../schemas/generated/gateway';
+import { useModel } from '../context';
+import { asSentence, quantity } from '../format';
+import type { OpenRun } from '../model';
+import { newRun } from '../route';
+import { Card, Chip, Link } from './elements';
+
+/** Return each site's connection. The map is empty for a file, the past, an ended run, and a token for one run. */
+export function useConnections({ feed, playback }: OpenRun): ReadonlyMap<string, SiteState['state']> {
+  const { sites } = useModel();
+  const isNow = feed !== null && playback.isLive && playback.view.finished_at === null;
+  return new Map(isNow ? sites.map(({ site, state }) => [site, state]) : []);
+}
+
+/** Count the sites in each state: "3 connected, 1 away". */
+export function tally(states: readonly (string | undefined)[]): string {
+  const parts = [];
+  for (const state of ['connected', 'away', 'revoked']) {
+    const count = states.filter((other) => other === state).length;
+    if (count > 0) parts.push(`${count} ${state}`);
+  }
+  return parts.join(', ');
+}
+
+/** Say what a site has yet to approve, or has refused. */
+function openDecisions({ withheld, undecided, declined }: Omit<SiteState, 'site' | 'state'>): string[] {
+  const texts = [];
+  if (withheld) texts.push(`its newest summary ${WITHHELD[withheld]}`);
+  if (undecided > 0) texts.push(`it has yet to decide on ${quantity(undecided, 'runs')}`);
+  if (declined > 0) texts.push(`it has refused ${quantity(declined, 'runs')}`);
+  return texts;
+}
+
+/** The sites that the gateway has invited, if there are any. */
+export function InvitedSites(): JSX.Element | null {
+  const { sites } = useModel();
+  if (sites.length === 0) return null;
+  return (
+    <Card title="Invited sites" id="invited" aside={<span class="soft">{tally(sites.map(({ state }) => state))}</span>}>
+      <ul class="plain invited">
+        {sites.map(({ site, state, ...details }) => (
+          <li key={site}>
+            <b>{site}</b> <Chip kind={state}>{details.expired ? 'expired' : state}</Chip>
+            {openDecisions(details).map((text) => (
+              <small key={text}> {asSentence(text)}</small>
+            ))}
+          </li>
+        ))}
+      </ul>
+      <p class="lead">
+        <Link to={newRun('sites')}>Start a run at these sites</Link>
+      </p>
+    </Card>
+  );
+}

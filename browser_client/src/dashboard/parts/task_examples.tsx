@@ -1,0 +1,161 @@
+/** The card with the examples that the server gave to one task. It marks those that the client trained on. */
+import type { JSX } from 'preact';
+import { useMemo, useState } from 'preact/hooks';
+import { hasUserPredictions } from '../../runs/contents';
+import { type Entry, fullData } from '../../runs/entry';
+import { parseJson } from '../../schemas/checks';
+import { FROM_IMAGES, TOKENIZER } from '../../schemas/generated/constants';
+import { UpdateSubmitted } from '../../schemas/generated/events';
+import { Manifest } from '../../schemas/generated/manifest';
+import { Task, TaskSpec } from '../../schemas/generated/protocol';
+import { augment } from '../../training/augment';
+import { crc32 } from '../../training/crc32';
+import { type Exhibit, taskTypeOf } from '../../training/kind';
+import { selectExamples } from '../../training/selection';
+import { sliceImages } from '../../training/shards';
+import { useModel, useRunName } from '../context';
+import { useLoaded } from '../loading';
+import { type OpenRun, titleOf } from '../model';
+import { useManifest } from '../run_objects';
+import { Card } from './elements';
+import { classNameOf, Gallery } from './gallery';
+import { ImageCanvas } from './image_canvas';
+
+/** A task with its loaded objects. */
+interface LoadedTask {
+  readonly task: Task;
+  readonly spec: TaskSpec;
+  readonly exhibit: Exhibit;
+}
+
+/** `assignment` is the task's event. `update` has the client's predictions, and is null while they are unknown. */
+export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmitted | null }): JSX.Element {
+  const { run, assignment, update } = props;
+  const model = useModel();
+  const name = useRunName();
+  const { value: manifest, problem: manifestProblem } = useManifest(run);
+  const { value: loaded, problem } = useLoaded(manifest && assignment.id, () => load(run, assignment, manifest!));
+  const [chosen, setChosen] = useState<number | null>(null);
+  if (loaded === null)
+    return (
+      <NoExamples
+        run={name}
+        isForbidden={run.feed !== null && model.me !== null && !model.hasRole('train')}
+        isFromFile={run.feed === null}
+        problem={manifestProblem || problem}
+      />
+    );
+  const { task, spec, exhibit } = loaded;
+  const predictions = update?.metrics.predictions ?? [];
+  const trained = new Set(update === null ? [] : selectExamples(predictions, task.labels, spec.select));
+  const classes = manifest!.model.classes;
+  const { has } = run.playback.view;
+  const isPredicted = hasUserPredictions(has);
+  const hasCopies = spec.batch_size === null && exhibit.type === 'images' && spec.augmentations > 0;
+  return (
+    <Card title="Examples" id="examples">
+      <p class="lead">
+        {isPredicted && "Each example shows its label, and below it the model's prediction. "}
+        {!has.user_figures && 'These examples are on the server, so no mask protects them. '}
+        Clients train on {spec.select === 'all' ? 'all labelled examples' : 'the misclassified examples'}
+        {hasCopies && ` and on ${spec.augmentations} augmented copies of each`}
+        {hasCopies && has.user_figures && `. Select “trained ×${1 + spec.augmentations}” to see them`}.
+      </p>
+      <Gallery
+        run={name}
+        exhibit={exhibit}
+        tokenizer={manifest!.files[TOKENIZER] ?? null}
+        classes={classes}
+        labels={task.labels}
+        predictions={isPredicted ? predictions : null}
+        hasClasses={has.classes}
+      >
+        {(index) =>
+          trained.has(index) &&
+          (hasCopies ? (
+            <button
+              type="button"
+              class="mini"
+              aria-expanded={chosen === index}
+              onClick={() => setChosen(chosen === index ? null : index)}
+            >
+              trained ×{1 + spec.augmentations}
+            </button>
+          ) : (
+            <small>trained</small>
+          ))
+        }
+      </Gallery>
+      {chosen !== null && hasCopies && exhibit.type === 'images' && (
+        <Copies
+          loaded={loaded}
+          exhibit={exhibit}
+          index={chosen}
+          label={classNameOf(classes, task.labels[chosen] ?? 0, 'images')}
+        />
+      )}
+    </Card>
+  );
+}
+
+/** Show the augmented copies that the client trained on. They follow from the task's seed, or from the image. */
+function Copies(props: {
+  loaded: LoadedTask;
+  exhibit: Extract<Exhibit, { pictures: unknown }>;
+  index: number;
+  label: string;
+}): JSX.Element {
+  const { loaded, exhibit, index, label } = props;
+  const { task, spec } = loaded;
+  // For large images, this takes longer than the time between two drawings.
+  const batch = useMemo(() => {
+    const image = sliceImages(exhibit.pictures, index, index + 1);
+    return task.seed === FROM_IMAGES
+      ? augment(image, 0, spec.augmentations, crc32(image.data), spec.augmentation)
+      : augment(exhibit.pictures, index, spec.augmentations, task.seed, spec.augmentation);
+  }, [loaded, index]);
+  return (
+    <div class="copies" id="copies">
+      <h3>One training step: the original and its copies, all labelled “{label}”</h3>
+      <ol class="gallery">
+        {Array.from({ length: batch.count }, (_, copy) => (
+          <li key={copy} class="example">
+            <ImageCanvas images={batch} index={copy} label={copy === 0 ? 'the original' : `copy ${copy}`} />
+          </li>
+        ))}
+      </ol>
+    </div>
+  );
+}
+
+const NoExamples = (props: {
+  run: string;
+  isForbidden: boolean;
+  isFromFile: boolean;
+  problem: string;
+}): JSX.Element => (
+  <Card title="Examples">
+    <p class="lead">
+      {props.isForbidden && "This token does not allow viewing users' data."}
+      {props.isFromFile && (
+        <>
+          This recording does not contain the users' examples. To include them, record the run with{' '}
+          <code>fedbus record {titleOf(props.run)} --include all -o FILE.jsonl.gz</code>.
+        </>
+      )}
+      {!props.isForbidden &&
+        !props.isFromFile &&
+        (props.problem === '' ? 'Loading the examples …' : `The examples failed to load: ${props.problem}`)}
+    </p>
+  </Card>
+);
+
+/** Load the settings and the examples of a task. Returns null if a recording does not contain them. */
+async function load(run: OpenRun, assignment: Entry, manifest: Manifest): Promise<LoadedTask | null> {
+  const task = fullData(assignment, Task);
+  const [spec, shard] = await Promise.all([run.object(task.spec), task.shard && run.object(task.shard)]);
+  if (spec === null || shard === null) return null;
+  const parsed = parseJson(spec, TaskSpec, 'spec');
+  const taskType = taskTypeOf(parsed)(manifest.model);
+  return { task, spec: parsed, exhibit: taskType.decode(shard).exhibit };
+}

@@ -1,0 +1,129 @@
+/** Chooses the columns for the table of a run's rounds, by what the run has measured. */
+import type { JSX } from 'preact';
+import { scoredRounds } from '../../runs/best';
+import { hasEvaluations } from '../../runs/contents';
+import { isNamed, valueIn } from '../../runs/criterion';
+import { formatSeconds } from '../../runs/durations';
+import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
+import { measuresOwn, ownAccuracyByRound, type RunView } from '../../runs/run_view';
+import { roundSeconds } from '../../runs/timing';
+import { capital, counted, NONE, quantity, toDecimals } from '../format';
+import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
+import { epsilonText } from '../parts/privacy';
+import type { ColumnHeading } from '../parts/tables';
+import { wordingOf } from '../wording';
+
+interface RoundColumn {
+  readonly heading: ColumnHeading;
+  readonly cell: (round: RoundView) => JSX.Element;
+}
+
+/** Return the columns from left to right. `shown` are the rounds on the current page of the table. */
+export const roundColumns = (view: RunView, shown: readonly RoundView[]): RoundColumn[] => [
+  ...scoreColumns(view),
+  ...workColumns(view, shown),
+];
+
+const textColumn = (heading: ColumnHeading, textOf: (round: RoundView) => string): RoundColumn => ({
+  heading,
+  cell: (round) => <td>{textOf(round)}</td>,
+});
+
+/** Yield the columns that say how good a round's model is. */
+function* scoreColumns(view: RunView): Generator<RoundColumn> {
+  const { has, kind, best_by } = view;
+  const isScored = has.held_out || view.base !== null;
+  const reported: readonly string[] = isScored ? reportedCriteria(view) : [];
+  const decimalColumn = (heading: string, criterion: string): RoundColumn =>
+    textColumn(heading, ({ score }) => toDecimals(valueIn(score, criterion, best_by), 3));
+
+  const further = furtherCriterion(view, scoredRounds(view).at(-1)?.score);
+  if (further !== null) {
+    const metric = metricBy(further, kind);
+    yield textColumn(capital(metric.name), ({ score }) => metric.text(valueIn(score, further, best_by)));
+  }
+  if (reported.includes('accuracy')) yield accuracyColumn(view);
+  if (measuresOwn(view)) yield ownAccuracyColumn(view);
+  if (has.quantity && hasEvaluations(has)) {
+    const title = 'Mean absolute error on held-out examples, in the unit of the label';
+    yield textColumn({ text: 'Mean error', title }, ({ score }) => errorText(score?.mean_absolute_error));
+  }
+  if (has.backdoor) {
+    const title = 'Images with the patch that the model takes for the target class of the backdoor';
+    yield textColumn({ text: 'Backdoor', title }, ({ score }) => metricOf(kind).text(score?.backdoor ?? null));
+  }
+  if (reported.includes('loss')) yield decimalColumn('Loss', 'loss');
+  for (const criterion of reported.filter(isNamed)) yield decimalColumn(metricBy(criterion, kind).name, criterion);
+  if (view.pooled.size > 0) yield scoringSitesColumn(view);
+}
+
+/** Yield the columns that say what went into a round. */
+function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<RoundColumn> {
+  const { has, visitors } = view;
+  if (visitors !== null) {
+    // Every round has the same counts, so any one gives their labels.
+    for (const [label] of visitors.counts(0)) {
+      yield textColumn(capital(label), ({ round }) => counted(new Map(visitors.counts(round)).get(label)!));
+    }
+  }
+  yield textColumn('Updates', (round) => (round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`));
+  if (shown.some((round) => rejectedTasks(round).length > 0)) yield { heading: 'Rejected', cell: rejectedCell };
+  if (has.user_figures && !has.places && !has.coefficients) {
+    const title = has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites';
+    yield textColumn({ text: 'Trained on', title }, (round) => counted(round.trained_images));
+  }
+  if (has.budget && has.training_steps) {
+    yield textColumn('ε so far', ({ privacy }) => (privacy ? epsilonText(privacy.epsilon) : NONE));
+  }
+  yield textColumn('Duration', (round) => durationText(view, round));
+}
+
+function accuracyColumn(view: RunView): RoundColumn {
+  const metric = metricOf(view.kind);
+  const textOf = (round: RoundView): string => {
+    if (round.failed && !round.isDropped) return 'failed';
+    return metric.text(round.score?.accuracy ?? null);
+  };
+  if (!view.has.classes || !view.has.held_out) return textColumn(capital(metric.name), textOf);
+  const things = thingsOf(view.kind);
+  const text = (
+    <>
+      <span>Held-out</span> {things}
+    </>
+  );
+  return textColumn({ text, title: `Accuracy on held-out ${things}` }, textOf);
+}
+
+function ownAccuracyColumn(view: RunView): RoundColumn {
+  const accuracies = ownAccuracyByRound(view);
+  const things = thingsOf(view.kind);
+  const heading = {
+    text: `Own ${things}`,
+    title: `Accuracy on the users' own ${things}. The next round measures it.`,
+  };
+  return textColumn(heading, ({ round }) => metricOf(view.kind).text(accuracies.get(round) ?? null));
+}
+
+function scoringSitesColumn(view: RunView): RoundColumn {
+  return {
+    heading: { text: 'Scored at', title: wordingOf(view.has).scoredAtHint },
+    cell({ round }) {
+      const sites = view.pooled.get(round);
+      return <td title={sites?.join(', ')}>{sites ? quantity(sites.length, 'sites') : NONE}</td>;
+    },
+  };
+}
+
+function rejectedCell(round: RoundView): JSX.Element {
+  const rejected = rejectedTasks(round).length;
+  return <td data-tone={rejected > 0 ? 'loss' : undefined}>{rejected}</td>;
+}
+
+/** Format how long a round took, or say why it has no model. */
+function durationText(view: RunView, round: RoundView): string {
+  const seconds = roundSeconds(round);
+  if (seconds !== null) return formatSeconds(seconds);
+  if (round.failed) return NONE;
+  if (view.finished_at !== null) return 'unfinished';
+  return round.planned_at === null ? 'requested' : 'in progress';
+}

@@ -1,0 +1,68 @@
+/**
+ * Loads the data of a run that its view does not keep. Most are stored objects, to which events refer by their digest.
+ */
+import { keptRounds } from '../runs/best';
+import { type ClassResults, parseDetails } from '../runs/details';
+import type { RunStart } from '../runs/settings_table';
+import { optional, parseJson } from '../schemas/checks';
+import { Manifest } from '../schemas/generated/manifest';
+import { RunDataset, Scaling, TableSchema } from '../schemas/generated/tables';
+import { parseManifest } from '../training/manifest';
+import { useModel } from './context';
+import { type Loadable, useLoaded } from './loading';
+import type { OpenRun } from './model';
+import { type TableOrigin, UNKNOWN_ORIGIN } from './units';
+
+/**
+ * Load the results by class of a round. The default is the latest evaluation, or that of the model which the run shares
+ * with web pages. While they load, the previous results are returned.
+ */
+export function useDetails(run: OpenRun, round: number | null = null): Loadable<ClassResults> {
+  const { view } = run.playback;
+  if (round === null && view.has.shared_model) round = keptRounds(view).at(-1)?.round ?? null;
+  const ref = run.playback.latestData('fedbus.model.evaluated', round)?.details;
+  return useLoaded(
+    ref?.sha256 ?? null,
+    async () => {
+      const bytes = await run.object(ref!);
+      return bytes && parseDetails(bytes);
+    },
+    true,
+  );
+}
+
+/** Return the data of the run's `run.started` event. */
+export function runStartOf(run: OpenRun): RunStart | null {
+  const started = run.playback.entries.find(({ type }) => type === 'run.started');
+  return started === undefined ? null : (JSON.parse(started.json) as { data: RunStart }).data;
+}
+
+/** Load how a run's examples were made from the rows of a table. With `name` null, nothing is loaded. */
+export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
+  const model = useModel();
+  return useLoaded(name, async () => {
+    const run = model.run(name!);
+    if (run.feed !== null) {
+      const [scaling, schema] = await Promise.all([
+        model.api!.get(`runs/${name}/standardisation`, optional(Scaling)),
+        model.api!.get(`runs/${name}/schema`, optional(TableSchema)),
+      ]);
+      return { scaling, schema };
+    }
+    // In a recording, both are part of the dataset's description, which may have been left out.
+    const start = runStartOf(run);
+    const bytes = start && (await run.object(start.dataset));
+    if (bytes === null) return UNKNOWN_ORIGIN;
+    const { scaling, table } = parseJson(bytes, RunDataset, 'dataset');
+    return { scaling, schema: table };
+  });
+}
+
+/** Load the manifest of the run's training artifacts. */
+export function useManifest(run: OpenRun): Loadable<Manifest> {
+  const ref = runStartOf(run)?.artifacts ?? null;
+  return useLoaded(ref?.sha256 ?? null, async () => {
+    const bytes = await run.object(ref!);
+    return bytes && parseManifest(bytes);
+  });
+}

@@ -1,0 +1,123 @@
+/**
+ * Names the state in which pages show a user's task in a round. It is finer than the state that the events give the
+ * task.
+ */
+import { expectedExamples } from '../runs/processed_examples';
+import { isCounted, isReplaced, type RoundView, type TaskView } from '../runs/round_view';
+import type { RunClient, RunView } from '../runs/run_view';
+import type { RunStart } from '../runs/settings_table';
+import { EXCUSED } from '../schemas/generated/events';
+import { quantity } from './format';
+
+/** The states of a user in a round, in their usual order. After `rejected`, a later update can still be accepted. */
+export const USER_STATES = [
+  'waiting',
+  'labelled',
+  'free',
+  'assigned',
+  'predicting',
+  'training',
+  'uploaded',
+  'accepted',
+  'rejected',
+  'stale',
+  'excused',
+  'dropped',
+  'replaced',
+] as const;
+export type UserState = (typeof USER_STATES)[number];
+
+export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
+  waiting: 'waiting for labels',
+  labelled: 'has labels, no task yet',
+  free: 'no visitor has sent this update',
+  dropped: 'the round ended without a model',
+  replaced: 'a later update of the same visitor contains these answers',
+  assigned: 'has a task, and no update yet',
+  predicting: "a client predicts labels for the user's examples",
+  training: "a client trains on the user's examples",
+  uploaded: 'the update has arrived',
+  accepted: 'the update is part of the new model',
+  rejected: 'the update was rejected',
+  stale: 'the update arrived too late',
+  excused: 'the round went on without it',
+};
+
+/** One user in the grid. `share` estimates the finished fraction of its training, from 0 to 1. */
+export interface Cell {
+  readonly user: string;
+  readonly state: UserState;
+  readonly share: number;
+  readonly client: string;
+  readonly isHostile: boolean;
+}
+
+/** Return a cell for each user with a task in `round`, or for every user of the run while there are no tasks. */
+export function userCells(view: RunView, round: RoundView | null, start: RunStart | null): readonly Cell[] {
+  if (round !== null) {
+    const cells = cellsOfTasks(view, round, start);
+    // Once a round has tasks, leave out the users that it did not select. Their cells would seem to wait for a task.
+    if (cells.length > 0) return cells;
+  }
+  return view.has.labels ? cellsOfLabelling(view) : [];
+}
+
+function cellsOfTasks(view: RunView, round: RoundView, start: RunStart | null): Cell[] {
+  const expected = expectedExamples(start);
+  const working = new Map(
+    [...view.clients.values()].flatMap(({ progress }) => (progress ? [[progress.user, progress]] : [])),
+  );
+  const cells: Cell[] = [];
+  for (const task of round.tasks.values()) {
+    const progress = task.state === 'working' ? working.get(task.user) : undefined;
+    const share = progress === undefined ? 0 : Math.min(1, progress.trained_images / Math.max(1, expected(progress)));
+    // After the run has ended, no client works on its tasks.
+    const isAbandoned = task.state === 'working' && view.finished_at !== null;
+    const state = isAbandoned ? 'assigned' : stateOf(task, round, progress?.phase);
+    // A visitor has one cell, however often it has answered.
+    if (state === 'replaced') continue;
+    cells.push({ user: task.user, state, share, client: task.client, isHostile: view.attackers.has(task.user) });
+  }
+  return cells;
+}
+
+function cellsOfLabelling(view: RunView): Cell[] {
+  const cells: Cell[] = [];
+  const idle = { share: 0, client: '' };
+  for (const user of view.labelled.keys()) {
+    cells.push({ user, state: 'labelled', ...idle, isHostile: view.attackers.has(user) });
+  }
+  // Events name a user only once it has labels.
+  while (cells.length < view.users) {
+    cells.push({ user: '', state: 'waiting', ...idle, isHostile: false });
+  }
+  return cells;
+}
+
+const ACTIVITIES: ReadonlyMap<string, string> = new Map([
+  ['predict', 'predicting'],
+  ['train', 'training'],
+  ['upload', 'uploading'],
+]);
+
+/** Describe the task that a client works on. Empty if its last one is done: its progress stays until the round ends. */
+export function currentTask(view: RunView, { client, progress }: RunClient): string {
+  const task = progress && view.rounds.get(progress.round)?.tasks.get(progress.user);
+  if (!task || task.state !== 'working' || task.client !== client || view.finished_at !== null) return '';
+  return `${task.user}: ${ACTIVITIES.get(progress.phase) ?? progress.phase}`;
+}
+
+/** Return the state to show for a task. `phase` is that of its client's latest progress. */
+export function stateOf(task: TaskView, round?: RoundView, phase?: string): UserState {
+  const { state, code } = task;
+  if (round && isReplaced(round, task)) return 'replaced';
+  const isUntaken = state === 'assigned' || (state === 'working' && round?.ended);
+  if (round?.has.places && isUntaken) return 'free';
+  if (round?.isDropped && isCounted(task)) return 'dropped';
+  if (code === EXCUSED) return 'excused';
+  if (state === 'working') return phase === 'predict' ? 'predicting' : 'training';
+  return state === 'submitted' ? 'uploaded' : state;
+}
+
+/** Describe an update that was trained from an older model, as in asynchronous runs. Empty for any other one. */
+export const ageOf = ({ staleness }: TaskView): string => (staleness > 0 ? `${quantity(staleness, 'models')} old` : '');

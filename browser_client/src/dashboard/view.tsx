@@ -1,0 +1,119 @@
+/** Chooses the page for the current URL. Until a page's run or code has loaded, it shows a notice instead. */
+import type { JSX } from 'preact';
+import { listedContents } from '../runs/contents';
+import { RunName, useModel } from './context';
+import { counted } from './format';
+import { useLoaded } from './loading';
+import { FILE_SUFFIX, isMissing, type OpenRun, titleOf } from './model';
+import { AuditPage } from './pages/audit';
+import { ComparePage } from './pages/compare';
+import { EventsPage } from './pages/events';
+import { FitPage } from './pages/fit';
+import { NewRunPage } from './pages/new_run';
+import { RoundPage } from './pages/round';
+import { RunPage } from './pages/run';
+import { RunsPage } from './pages/runs';
+import { SettingsPage } from './pages/settings';
+import { SweepPage } from './pages/sweep';
+import { TrainPage } from './pages/train';
+import { UserPage } from './pages/user';
+import { Heading, Link, Notice } from './parts/elements';
+import { hrefOf, type Route } from './route';
+
+/** A run with more events takes a noticeable time to load, so the notice counts them. */
+const MANY_EVENTS = 1_000;
+
+export function View({ route }: { route: Route }): JSX.Element {
+  const { visitedRun, tab, runList, link } = useModel();
+  switch (route.view) {
+    case 'runs':
+      return <RunsPage />;
+    case 'compare':
+      return <ComparePage names={route.runs} />;
+    case 'sweep':
+      return <SweepPage />;
+    case 'new':
+      return <NewRunPage key={hrefOf(route)} route={route} />;
+    case 'train': {
+      const awaitsRuns = runList === null && ['connecting', 'open'].includes(link.state);
+      if (awaitsRuns) return <Notice title="Take part">Loading …</Notice>;
+      // A tab that trains other runs keeps its button to pause.
+      if (visitedRun === null || tab?.participation?.view.running) return <TrainPage />;
+      return <OwnView isVisit />;
+    }
+    case 'own': {
+      const run = route.first ?? visitedRun;
+      if (run !== null && run === visitedRun) return <OwnView isVisit />;
+      // The places of any other run need a link of their own, as that page explains.
+      const hasPlaces = runList?.some((line) => line.run === run && listedContents(line).places);
+      return hasPlaces ? <TrainPage /> : <OwnView isVisit={false} />;
+    }
+    case 'unknown':
+      return (
+        <Notice title="Nothing found">
+          The dashboard has no view at the address {route.address}. <Link to={{ view: 'runs' }}>All runs</Link>
+        </Notice>
+      );
+    default:
+      return <RunRoute key={route.run} route={route} />;
+  }
+}
+
+/** Load and show the page for the person's own examples. With `isVisit`, it is the one that a run's visitors see. */
+function OwnView({ isVisit }: { isVisit: boolean }): JSX.Element {
+  const { tab } = useModel();
+  const { value, problem } = useLoaded(tab && String(isVisit), async () => ({ Page: await tab!.loadOwnPage(isVisit) }));
+  if (value !== null) return <value.Page />;
+  let text = 'Loading …';
+  if (tab === null) text = 'This file has no gateway, so it cannot train on your examples.';
+  else if (problem !== '') text = `This view failed to load: ${problem}. Reload the dashboard.`;
+  return <Notice title="Your own examples">{text}</Notice>;
+}
+
+/** Open the run in the URL, and show its page once all its events are read. */
+function RunRoute({ route }: { route: Extract<Route, { run: string }> }): JSX.Element {
+  const run = useModel().run(route.run);
+  if (isMissing(run)) return <Notice title={titleOf(route.run)}>{whyMissing(run, route.run)}</Notice>;
+  const { isRead, entries, view } = run.playback;
+  if (!isRead || view.started_at === null) {
+    return (
+      <>
+        <Heading title={titleOf(route.run)} />
+        <p class="lead" role="status">
+          Loading the run …
+          {entries.length > MANY_EVENTS && <span aria-live="off"> {counted(entries.length)} events so far</span>}
+        </p>
+      </>
+    );
+  }
+  return (
+    <RunName.Provider value={route.run}>
+      <PageOfRun route={route} run={run} />
+    </RunName.Provider>
+  );
+}
+
+function whyMissing(run: OpenRun, name: string): string {
+  if (run.feed === null) return 'The opened files contain no run with this name.';
+  if (name.endsWith(FILE_SUFFIX)) {
+    return 'This run came from a file, which has to be opened again after a reload. Drop the file here.';
+  }
+  return 'This gateway has no run with this name.';
+}
+
+function PageOfRun({ route, run }: { route: Extract<Route, { run: string }>; run: OpenRun }): JSX.Element {
+  switch (route.view) {
+    case 'run':
+      return run.playback.view.has.coefficients ? <FitPage run={run} /> : <RunPage run={run} />;
+    case 'round':
+      return <RoundPage run={run} number={route.round} />;
+    case 'user':
+      return <UserPage run={run} round={route.round} user={route.user} />;
+    case 'audit':
+      return <AuditPage run={run} round={route.round} user={route.user} />;
+    case 'events':
+      return <EventsPage run={run} filter={route.filter} sequence={route.sequence} />;
+    case 'settings':
+      return <SettingsPage run={run} />;
+  }
+}

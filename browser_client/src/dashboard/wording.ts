@@ -1,0 +1,108 @@
+/**
+ * The words that differ between kinds of runs.
+ *
+ * A page decides what to show by asking what the run has (runs/contents.ts), and takes the words for it from
+ * `wordingOf`. The defaults describe simulated users. Sites, visitors and fits each replace some of them.
+ */
+import type { ListedContents } from '../runs/contents';
+import type { DataOf } from '../runs/entry';
+import { processedLabel } from '../runs/processed_examples';
+import { countedUpdates, type RoundView } from '../runs/round_view';
+import type { RunView } from '../runs/run_view';
+import { quantity, roundName } from './format';
+
+type Started = DataOf<'fedbus.run.started'>;
+
+const OF_USERS = {
+  /** Who does a task, for the middle of a sentence. */
+  worker: 'a client',
+  /** What the size of a user's data is counted in. */
+  examples: 'training examples',
+  /** The state of a round that accepts updates. */
+  openRound: 'training',
+  /** The setting `deadline_s`, in a sentence and as the label of a field. */
+  deadline: 'a deadline',
+  deadlineLabel: 'Deadline',
+  /** Explains the number of sites that have scored a round. */
+  scoredAtHint: 'Only rounds with the same sites as the newest one compete for the best',
+  /** Say who takes part, in the list of runs. */
+  participants: (users: number) => quantity(users, 'users'),
+  /** Complete the sentence "It learns from the data of …". */
+  learnsFrom: (users: number) => quantity(users, 'users'),
+  /** Say whose the examples are, after a noun such as "Images". */
+  owners: (users: number) => `of ${quantity(users, 'users')}`,
+  /** Summarise the event that starts the run. */
+  plan: ({ users, config }: Started) => `${quantity(users, 'users')}, ${quantity(config.rounds, 'rounds')}`,
+  /** Say what the run does while a round accepts updates. */
+  collecting(round: RoundView, view: RunView) {
+    const limit = view.has_stop_rule ? 'at most ' : '';
+    return `training in round ${round.round} of ${limit}${view.rounds_planned}`;
+  },
+  /** Label the number of examples that updates report. */
+  processed: processedLabel,
+  /** Return the heading above the score of a round's model. */
+  modelTitle: (round: number) => (round === 0 ? 'The model before training' : `The model after round ${round}`),
+  /** Name a trained model beside its alternatives. */
+  trainedModel: (round: number) => `round ${round}`,
+  /** Name the best model in a comparison of runs. */
+  bestModel: roundName,
+  /** Label the button that downloads a model. */
+  modelFile: (round: number, isOnnx: boolean) => `Model of round ${round}${isOnnx ? ' (ONNX)' : ''}`,
+  /** Say what `fedbus model export` writes. `isChosen` is true if scores have chosen the round. */
+  exported: (isChosen: boolean) => `${isChosen ? 'chosen' : 'last'} trained model`,
+};
+export type Wording = Readonly<typeof OF_USERS>;
+
+const OF_SITES: Wording = {
+  ...OF_USERS,
+  worker: 'the site',
+  deadline: 'a longest absence',
+  deadlineLabel: 'Absence after which a site is excused',
+  participants: (users) => quantity(users, 'sites'),
+  owners: (users) => `that stay at ${quantity(users, 'sites')}`,
+  processed: () => 'training examples',
+  trainedModel: () => 'together',
+};
+
+const OF_VISITORS: Wording = {
+  ...OF_USERS,
+  worker: 'a visitor',
+  openRound: 'waiting for visitors',
+  deadline: 'a longest absence',
+  participants: (places) => `${quantity(places, 'visitors')} a round`,
+  learnsFrom: () => 'visitors',
+  owners: () => 'that visitors keep',
+  plan: ({ users }) => `rounds of ${quantity(users, 'visitors')}`,
+  collecting: (round) =>
+    `learning from visitors: round ${round.round} has ${countedUpdates(round)} of ${quantity(round.users, 'updates')}`,
+  exported: () => 'model that pages get',
+};
+
+/** A fit solves a regression model from sums over rows. Simulated users or sites can send these. */
+const OF_FITS: Partial<Wording> = {
+  examples: 'rows',
+  scoredAtHint: 'Sites in the pooled score',
+  plan: ({ users, config }) => `${quantity(users, 'users')}, ${config.fit} model`,
+  collecting: ({ round }) => `collecting the sums of round ${round}`,
+  processed: () => 'rows',
+  modelTitle: () => 'The fitted model',
+  trainedModel: () => 'together',
+  bestModel: () => 'last model',
+  modelFile: () => 'Model (ONNX)',
+  exported: () => 'model and its coefficients',
+};
+
+/** Choose the words for a run with these contents. */
+export function wordingOf(has: ListedContents): Wording {
+  if (has.places) return OF_VISITORS;
+  const wording = has.labels ? OF_USERS : OF_SITES;
+  return has.coefficients ? { ...wording, ...OF_FITS } : wording;
+}
+
+const STRATEGY_TEXTS = new Map([
+  ['fedavg', 'Federated averaging'],
+  ['class-sums', 'Class sums'],
+]);
+
+/** Name a strategy for people. Most keep the name of their setting. */
+export const strategyText = (strategy: string): string => STRATEGY_TEXTS.get(strategy) ?? strategy;
