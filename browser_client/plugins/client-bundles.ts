@@ -45,7 +45,8 @@ async function bundle(fileName: string, source: string, outDir: string): Promise
       outDir,
       emptyOutDir: false,
       reportCompressedSize: false,
-      // `importScripts` needs a classic script, whose names must not collide with those of the website's service worker.
+      // `importScripts` needs a classic script, whose names must not collide with those of the website's service
+      // worker.
       lib: { entry, formats: [fileName === 'client-sw.js' ? 'iife' : 'es'], name: 'fedbus', fileName: () => fileName },
       rolldownOptions: {
         output: { codeSplitting: false, minify: true, comments: false },

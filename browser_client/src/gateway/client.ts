@@ -2,8 +2,8 @@
  * The state machine of a browser client, between a `Connection` to the gateway and a `Trainer` in a worker.
  *
  * The client sends `ready`, and the gateway assigns a task under a lease: a token that holds the task for this client
- * until it ends or is revoked. A task goes from `queued` through `training` to `uploading`. After a lost connection, the
- * gateway's `welcome` lists the leases that still hold. Events end in `#proceed`, which takes the next step.
+ * until it ends or is revoked. A task goes from `queued` through `training` to `uploading`. After a lost connection,
+ * the gateway's `welcome` lists the leases that still hold. Events end in `#proceed`, which takes the next step.
  */
 import type { Terms } from '../privacy/policy';
 import { ERROR_CODES, MAX_REASON, NO_FAULT } from '../schemas/generated/constants';

@@ -1,6 +1,6 @@
 /**
- * Calls the methods of the `LocalModel` in a worker, for `Model` and `Client`. Calls run one at a time, so messages need
- * no ids: the worker answers each call with any number of events, and then with a result or an error.
+ * Calls the methods of the `LocalModel` in a worker, for `Model` and `Client`. Calls run one at a time, so messages
+ * need no ids: the worker answers each call with any number of events, and then with a result or an error.
  */
 import type { About } from './api';
 import { watchPolicy } from './content_policy';

@@ -1,6 +1,6 @@
 /**
- * The public class `Model`, which predicts and trains in this page. It only passes calls to worker/local_model.ts. A model
- * comes from files, or is "shared": the newest model of a run at a gateway.
+ * The public class `Model`, which predicts and trains in this page. It only passes calls to worker/local_model.ts. A
+ * model comes from files, or is "shared": the newest model of a run at a gateway.
  */
 import type { SharedModel } from '../schemas/generated/gateway';
 import { reachableUrl } from './address';

@@ -2,7 +2,8 @@
  * Works out what the visitor of a page has to agree to before it trains for a gateway's open runs.
  *
  * An agreement contains the offer, which the visitor reads, and a policy, which holds later tasks to that offer. In a
- * protected run, updates are masked, and the helpers that hold the keys sign its terms: noise, and fewest users in a sum.
+ * protected run, updates are masked, and the helpers that hold the keys sign its terms: noise, and fewest users in a
+ * sum.
  */
 import { type Offer as RunOffer, offerOf, readStatement } from '../privacy/offer';
 import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';

@@ -1,9 +1,9 @@
 /**
  * The public class `Client`, with which a page takes part in a gateway's runs once its visitor has agreed.
  *
- * A session lasts from `start` to `stop`. It begins with a survey, which asks the gateway for the token's runs, and then
- * loads one of two scripts. In a run with visitors, a `Visitor` sends the answers that the page gives to `add`. In any
- * other run, a `Visit` trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
+ * A session lasts from `start` to `stop`. It begins with a survey, which asks the gateway for the token's runs, and
+ * then loads one of two scripts. In a run with visitors, a `Visitor` sends the answers that the page gives to `add`. In
+ * any other run, a `Visit` trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
  */
 import { sleep } from '../objects/requests';
 import { NAME } from '../schemas/generated/constants';

@@ -1,7 +1,7 @@
 /**
- * The service worker `client-sw.js`, which a website copies or loads with `importScripts`. It asks the network first, and
- * keeps the page, the package and the engine for offline use. Registered as `…?isolate`, it also adds the headers for
- * cross-origin isolation, which several threads need.
+ * The service worker `client-sw.js`, which a website copies or loads with `importScripts`. It asks the network first,
+ * and keeps the page, the package and the engine for offline use. Registered as `…?isolate`, it also adds the headers
+ * for cross-origin isolation, which several threads need.
  */
 
 /** The members of a service worker that are used. TypeScript's own types for it exclude those of a page. */

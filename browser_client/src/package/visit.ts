@@ -1,6 +1,7 @@
 /**
- * Adapts `TabClient`, with which the dashboard trains, to a page that uses fedbus-client. A visit lasts from the consent
- * until the client stops, and reports its progress in the package's public terms. `Client` loads it as `client-run.js`.
+ * Adapts `TabClient`, with which the dashboard trains, to a page that uses fedbus-client. A visit lasts from the
+ * consent until the client stops, and reports its progress in the package's public terms. `Client` loads it as
+ * `client-run.js`.
  */
 import { sleep } from '../objects/requests';
 import { type GatewayMessage, TabClient, type TabOptions } from '../tab/tab_client';

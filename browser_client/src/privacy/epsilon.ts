@@ -2,7 +2,8 @@
  * Computes the ε of differential privacy that a protected run gives one user, at the default δ.
  *
  * k rounds with the noise multiplier σ are one Gaussian mechanism with mu = √k / σ, for which
- * δ(ε) = Φ(mu / 2 - ε / mu) - exp(ε) Φ(-mu / 2 - ε / mu). A bisection inverts this. See agents/core/privacy/accounting.py.
+ * δ(ε) = Φ(mu / 2 - ε / mu) - exp(ε) Φ(-mu / 2 - ε / mu). A bisection inverts this. See
+ * agents/core/privacy/accounting.py.
  */
 import { DEFAULT_DELTA } from '../schemas/generated/constants';
 import type { Terms } from './policy';

@@ -1,6 +1,6 @@
 /**
- * Limits how often a person's own examples count in a protected run, so that the run's ε holds for them. The helpers, who
- * unmask the sums, count by user name, but a device gets tasks under many names. So the device counts, too.
+ * Limits how often a person's own examples count in a protected run, so that the run's ε holds for them. The helpers,
+ * who unmask the sums, count by user name, but a device gets tasks under many names. So the device counts, too.
  *
  * The rounds are in IndexedDB, whose transactions take turns across tabs. Two tabs can both read an old value from
  * localStorage.

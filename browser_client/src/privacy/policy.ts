@@ -2,7 +2,8 @@
  * Decides whether a client takes part in a run, by comparing the run's `Terms` with the client's `Policy`.
  *
  * In a protected run, updates are masked, and only all helpers together can unmask a sum. Each helper signs the terms
- * under which it does so. A plain run has no masks, and so no terms. Nothing that the gateway merely claims is relied on.
+ * under which it does so. A plain run has no masks, and so no terms. Nothing that the gateway merely claims is relied
+ * on.
  */
 import { DEFAULT_MIN_USERS, DEFAULT_NOISE, OWN_HELPER } from '../schemas/generated/constants';
 import type { Statement } from '../schemas/generated/protocol';

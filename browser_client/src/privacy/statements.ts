@@ -1,6 +1,6 @@
 /**
- * Verifies the terms of a protected run before a client trains for it, as agents/core/privacy/client_rules.py does. Each
- * helper, a party that holds keys of the masks, has signed a statement of the terms under which it unmasks a sum.
+ * Verifies the terms of a protected run before a client trains for it, as agents/core/privacy/client_rules.py does.
+ * Each helper, a party that holds keys of the masks, has signed a statement of the terms under which it unmasks a sum.
  */
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { fromBase64Url } from '../schemas/bytes';

@@ -1,6 +1,7 @@
 /**
- * Matches the trainer's predictions with the examples that a person has added to the dashboard. The trainer answers some
- * time after a request, and the person may have changed the examples by then. A shard is the file with those examples.
+ * Matches the trainer's predictions with the examples that a person has added to the dashboard. The trainer answers
+ * some time after a request, and the person may have changed the examples by then. A shard is the file with those
+ * examples.
  */
 import type { TrainerEvent } from '../training/trainer';
 

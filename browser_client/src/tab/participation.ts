@@ -1,6 +1,6 @@
 /**
- * Adapts `TabClient` to the gateway's own page: it follows the person's stored demands for protection, continues after a
- * reload, and reloads after an upgrade. The module is loaded only in a tab that trains.
+ * Adapts `TabClient` to the gateway's own page: it follows the person's stored demands for protection, continues after
+ * a reload, and reloads after an upgrade. The module is loaded only in a tab that trains.
  */
 import type { Ref } from '../schemas/generated/protocol';
 import type { Guess } from '../training/logits';

@@ -1,6 +1,6 @@
 /**
- * Assembles a browser client from its parts: the trainer in a worker, the connection, the state machine between them, and
- * a timer. The dashboard and fedbus-client both train through it.
+ * Assembles a browser client from its parts: the trainer in a worker, the connection, the state machine between them,
+ * and a timer. The dashboard and fedbus-client both train through it.
  *
  * A "visitor" is a client that trains only the person's own examples. Its task in a round is called a place.
  */

@@ -1,6 +1,7 @@
 /**
- * Reads a CSV file that a person adds to the dashboard as their own examples, for a run that trains on a table. The run's
- * schema names the columns. The file may write numbers and dates in another notation, so cells are returned in a plain one.
+ * Reads a CSV file that a person adds to the dashboard as their own examples, for a run that trains on a table. The
+ * run's schema names the columns. The file may write numbers and dates in another notation, so cells are returned in a
+ * plain one.
  */
 import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';

@@ -13,8 +13,9 @@ const CURRENCY = '(?:[€$£¥]|EUR|USD|GBP|CHF)';
 const BLANKS = ' \u00a0\u2009\u202f';
 
 /**
- * Return the pattern of a number such as `-€1,234.50` or `12 %`. `whole` has the digits before the decimal sign, `group`
- * their separator, and `rest` the fraction and exponent. A number that begins with 0 and another digit is a code.
+ * Return the pattern of a number such as `-€1,234.50` or `12 %`. `whole` has the digits before the decimal sign,
+ * `group` their separator, and `rest` the fraction and exponent. A number that begins with 0 and another digit is a
+ * code.
  */
 const numberPattern = (decimal: string, thousands: string): RegExp =>
   new RegExp(

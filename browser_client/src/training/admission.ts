@@ -2,8 +2,8 @@
  * Holds each task to what the person at this browser has agreed to. `TaskRunner` asks here before it trains.
  *
  * The run's terms of protection, which are null for a plain run, must meet the person's policy. Their own examples need
- * more: the very terms that they were given for. A task without examples from the server is a visitor's "place", which only
- * own examples can fill. In any other task, own examples would replace those of a simulated user.
+ * more: the very terms that they were given for. A task without examples from the server is a visitor's "place", which
+ * only own examples can fill. In any other task, own examples would replace those of a simulated user.
  */
 import { claimRound } from '../privacy/own_rounds';
 import {

@@ -1,7 +1,7 @@
 /**
  * Does a task of a run with class sums. Instead of training, the client adds up the features of its examples for each
- * class, and the server solves for a linear head from all sums. agents/core/heads has the method, and docs/protocol.md the
- * order of the values.
+ * class, and the server solves for a linear head from all sums. agents/core/heads has the method, and docs/protocol.md
+ * the order of the values.
  */
 import { CheckError } from '../schemas/checks';
 import type { Engine } from './engine';

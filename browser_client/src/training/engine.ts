@@ -1,6 +1,7 @@
 /**
- * The contract of a training engine, the program that computes predictions and training steps. Each module in `engines/`
- * fulfils it, with the help of the few functions at the end. The manifest describes a model, and lists its files by role.
+ * The contract of a training engine, the program that computes predictions and training steps. Each module in
+ * `engines/` fulfils it, with the help of the few functions at the end. The manifest describes a model, and lists its
+ * files by role.
  */
 import type { Manifest } from '../schemas/generated/manifest';
 import { sizeOf } from './manifest';

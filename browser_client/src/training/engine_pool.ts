@@ -1,6 +1,6 @@
 /**
- * Keeps a working engine open for the model that a worker trains. An engine is a program that computes the steps, such as
- * onnxruntime on the GPU. If one fails, the next in the order of preference takes over.
+ * Keeps a working engine open for the model that a worker trains. An engine is a program that computes the steps, such
+ * as onnxruntime on the GPU. If one fails, the next in the order of preference takes over.
  */
 import type { FeatureCache } from '../objects/feature_cache';
 import type { ObjectStore } from '../objects/store';

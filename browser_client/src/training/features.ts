@@ -1,6 +1,6 @@
 /**
- * Provides features, the inputs of a model's trained layers, during one task. The task first predicts all examples of its
- * shard with `compute`, and the training steps reuse those features. "Generated" examples are augmented copies.
+ * Provides features, the inputs of a model's trained layers, during one task. The task first predicts all examples of
+ * its shard with `compute`, and the training steps reuse those features. "Generated" examples are augmented copies.
  */
 import { joined, part } from './batch_values';
 import type { Engine } from './engine';

@@ -37,7 +37,9 @@ function digest(text: string): Promise<string> {
   return sha256Hex(new TextEncoder().encode(text));
 }
 
-/** The results of `ofShard`. Those of a shard without an id last as long as the shard, others as the device's results. */
+/**
+ * The results of `ofShard`. Those of a shard without an id last as long as the shard, others as the device's results.
+ */
 const BY_OWNER = new WeakMap<Shard | FeatureCache, FeatureCache>();
 
 export class FrozenLayers {

@@ -1,4 +1,6 @@
-/** Turns a quantity into a label. A model that estimates a quantity has some of its values, the levels, as its classes. */
+/**
+ * Turns a quantity into a label. A model that estimates a quantity has some of its values, the levels, as its classes.
+ */
 
 /** Return the index of the level that is nearest to a quantity. */
 export function nearest(levels: readonly number[], quantity: number): number {

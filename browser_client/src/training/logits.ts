@@ -1,4 +1,7 @@
-/** Reads a model's outputs as predicted classes. The outputs of a batch are one flat array, with a part for each example. */
+/**
+ * Reads a model's outputs as predicted classes. The outputs of a batch are one flat array, with a part for each
+ * example.
+ */
 
 /**
  * Return how many examples with this many logits to predict at a time. Their logits then take at most 64 MiB, unless

@@ -1,6 +1,6 @@
 /**
- * Describes the examples that the person at this browser has added, with what an update's metrics may report about them.
- * The examples never leave the browser; the update trained on them does.
+ * Describes the examples that the person at this browser has added, with what an update's metrics may report about
+ * them. The examples never leave the browser; the update trained on them does.
  *
  * A task without a shard is a visitor's place, and only such examples can fill it. In a run of simulated users, they
  * replace one user's examples in each round, and the update has the weight of that user.

@@ -1,6 +1,6 @@
 /**
- * Derives random bits from a seed and a counter, for augmentation and shuffling. Python clients compute the same bits, so
- * a task has the same batches everywhere. They are not fit for cryptography.
+ * Derives random bits from a seed and a counter, for augmentation and shuffling. Python clients compute the same bits,
+ * so a task has the same batches everywhere. They are not fit for cryptography.
  */
 
 /** 2**32 divided by the golden ratio. It spreads consecutive counters evenly over all 32-bit numbers. */

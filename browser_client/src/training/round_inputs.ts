@@ -1,6 +1,6 @@
 /**
- * Downloads the data that all tasks of a round share, for `TaskRunner`. A task refers to its round's spec, which contains
- * the settings, and refers in turn to the model's manifest and to the round's parameters, the "base".
+ * Downloads the data that all tasks of a round share, for `TaskRunner`. A task refers to its round's spec, which
+ * contains the settings, and refers in turn to the model's manifest and to the round's parameters, the "base".
  */
 import type { ObjectStore } from '../objects/store';
 import { parseJson } from '../schemas/checks';

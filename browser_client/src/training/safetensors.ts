@@ -1,6 +1,6 @@
 /**
- * The file format safetensors: the length of a header in 8 bytes, the header as JSON with type, shape and offsets of each
- * tensor, and then the bytes of the tensors. Weights use it directly, and examples through shards.ts.
+ * The file format safetensors: the length of a header in 8 bytes, the header as JSON with type, shape and offsets of
+ * each tensor, and then the bytes of the tensors. Weights use it directly, and examples through shards.ts.
  */
 import { bytesOf } from '../schemas/bytes';
 import { anything, CheckError, integer, list, literal, named, pair, parseJson, record, text } from '../schemas/checks';

@@ -1,6 +1,6 @@
 /**
- * The format of shards. A shard holds the examples of one user, without labels, as a safetensors file with a single tensor:
- * `images`, `vectors` or `tokens`. Its first axis counts the examples.
+ * The format of shards. A shard holds the examples of one user, without labels, as a safetensors file with a single
+ * tensor: `images`, `vectors` or `tokens`. Its first axis counts the examples.
  */
 import { bytesOf } from '../schemas/bytes';
 import { type DataType, findTensor, readHeader, writeFile } from './safetensors';

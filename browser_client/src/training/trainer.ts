@@ -1,6 +1,6 @@
 /**
- * The protocol between a page and its training worker: the page posts commands, and the worker answers with events. Both
- * name a task by its lease, the token under which the gateway has assigned it.
+ * The protocol between a page and its training worker: the page posts commands, and the worker answers with events.
+ * Both name a task by its lease, the token under which the gateway has assigned it.
  */
 import type { Policy, Terms } from '../privacy/policy';
 import type { Ref, Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';

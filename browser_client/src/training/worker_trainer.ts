@@ -1,4 +1,6 @@
-/** The page's end of the training worker, whose other end is serve.ts. A training step would block the page's thread. */
+/**
+ * The page's end of the training worker, whose other end is serve.ts. A training step would block the page's thread.
+ */
 import { RestartingWorker, type WorkerLike } from './restarting_worker';
 import type { Trainer, TrainerCommand, TrainerEvent } from './trainer';
 

@@ -1,6 +1,6 @@
 /**
- * The form in `<fedbus-client>` that asks a visitor for consent. It shows a few sentences, a link to the website's privacy
- * policy, and the details behind a click.
+ * The form in `<fedbus-client>` that asks a visitor for consent. It shows a few sentences, a link to the website's
+ * privacy policy, and the details behind a click.
  */
 import type { ConsentFacts } from '../api';
 import { CONSENT_WORDS, consentOf } from '../words/consent';

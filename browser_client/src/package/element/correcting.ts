@@ -1,7 +1,7 @@
 /**
- * The view of `<fedbus-client>` for a run with visitors: the visitor asks the run's model, corrects it, and sees the next
- * model. A `Model` predicts, and a `Client` sends the answers. The `Front`, with the field for an example, is already on
- * the screen when this view is loaded.
+ * The view of `<fedbus-client>` for a run with visitors: the visitor asks the run's model, corrects it, and sees the
+ * next model. A `Model` predicts, and a `Client` sends the answers. The `Front`, with the field for an example, is
+ * already on the screen when this view is loaded.
  */
 import type { ConsentFacts, Device, Example, Progress, VisitorStatus } from '../api';
 import { Client, type ClientState, type FedbusError, Model } from '../client';

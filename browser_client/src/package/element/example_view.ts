@@ -10,7 +10,9 @@ const THUMBNAIL = 112;
 /** Most characters of a text that are shown again. */
 const QUOTED = 200;
 
-/** Return the centre of a picture on a canvas, which a Content-Security-Policy cannot block. Null if it is unreadable. */
+/**
+ * Return the centre of a picture on a canvas, which a Content-Security-Policy cannot block. Null if it is unreadable.
+ */
 export async function thumbnail(picture: Blob, side = THUMBNAIL): Promise<HTMLCanvasElement | null> {
   const bitmap = await createImageBitmap(picture).catch(() => null);
   if (bitmap === null) return null;

@@ -1,4 +1,6 @@
-/** Declares what `<fedbus-client>` gives to the view that it shows. The "owner" is whoever has put it on their website. */
+/**
+ * Declares what `<fedbus-client>` gives to the view that it shows. The "owner" is whoever has put it on their website.
+ */
 import type { FRONT } from '../words/english';
 import type { Wording } from '../words/wording';
 

@@ -1,7 +1,7 @@
 /**
- * Opens the view of `<fedbus-client>` that fits its attributes: `teaching` for a model of the page's own, `correcting` for
- * a run with visitors, and `joining` for any other run. The views are a second script. In a run with visitors, only the
- * small `Front` is shown at first, and that script loads when somebody uses it.
+ * Opens the view of `<fedbus-client>` that fits its attributes: `teaching` for a model of the page's own, `correcting`
+ * for a run with visitors, and `joining` for any other run. The views are a second script. In a run with visitors, only
+ * the small `Front` is shown at first, and that script loads when somebody uses it.
  */
 import { gatewayBase } from '../../gateway/address';
 import { isFullAddress, reachableUrl } from '../address';

@@ -1,7 +1,7 @@
 /**
- * The view of `<fedbus-client model="…">`, in which a visitor teaches a model that stays in their browser. They fill a card
- * with examples for each class, train, test and save. The model is downloaded when it is first needed. Every change goes
- * through `set`, which draws the view again and reports the `ModelState` to the page.
+ * The view of `<fedbus-client model="…">`, in which a visitor teaches a model that stays in their browser. They fill a
+ * card with examples for each class, train, test and save. The model is downloaded when it is first needed. Every
+ * change goes through `set`, which draws the view again and reports the `ModelState` to the page.
  */
 import { type About, type Device, type Example, type FedbusError, Model, type Prediction } from '../client';
 import { CORRECTING, ERRORS, FORMS, FRONT, TEACHING } from '../words/english';
@@ -25,7 +25,9 @@ const STEPS = 200;
 const MIN_EPOCHS = 10;
 /** Milliseconds between two tests of the camera's picture. */
 const LIVE_MS = 200;
-/** Milliseconds for which a saved model stays available. The browser may first ask the visitor where to put the file. */
+/**
+ * Milliseconds for which a saved model stays available. The browser may first ask the visitor where to put the file.
+ */
 const SAVE_MS = 60_000;
 
 interface LoadedModel {

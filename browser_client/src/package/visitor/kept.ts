@@ -1,8 +1,8 @@
 /**
  * Keeps a visitor's examples for one run in IndexedDB, whose transactions take turns across tabs.
  *
- * One record, the ledger, contains the consent and an entry for each example: its label, and the rounds that it was sent
- * in. The content of each example has a record of its own, under the key `[key of the ledger, id]`.
+ * One record, the ledger, contains the consent and an entry for each example: its label, and the rounds that it was
+ * sent in. The content of each example has a record of its own, under the key `[key of the ledger, id]`.
  */
 import { inStore, resultOf } from '../../objects/database';
 import type { Agreement } from '../offer';

@@ -4,8 +4,8 @@
  *
  * 1. `add` asks for consent, unless its state is `given` (consent_state.ts).
  * 2. The answer goes into the ledger, the record in IndexedDB that all tabs of the browser share (kept.ts).
- * 3. After each change of the ledger and each poll of the run, the run's `Rule` decides whether the visitor needs a place.
- *    A place is one of the tasks of a round, for which visitors queue at the gateway.
+ * 3. After each change of the ledger and each poll of the run, the run's `Rule` decides whether the visitor needs a
+ *    place. A place is one of the tasks of a round, for which visitors queue at the gateway.
  * 4. The `Courier` asks for the place, computes an update, and uploads it once `#record` has noted it in the ledger.
  */
 import { sleep } from '../../objects/requests';
@@ -37,7 +37,9 @@ const QUIET_POLLS = 5;
 
 /** The `Client` that has created the `Visitor`. It reaches the page through `ask`, `show` and `fail`. */
 interface Owner {
-  /** Passed in like the next two, because importing client.js would hang a bundled page with a top-level `await add`. */
+  /**
+   * Passed in like the next two, because importing client.js would hang a bundled page with a top-level `await add`.
+   */
   readonly FedbusError: typeof FedbusError;
   readonly agreementFor: typeof agreementFor;
   readonly downloadedArtifacts: ReadonlySet<string>;

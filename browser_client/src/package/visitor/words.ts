@@ -1,4 +1,6 @@
-/** Writes the English texts that `Client` gives to a page with visitors. The element can use its owner's words instead. */
+/**
+ * Writes the English texts that `Client` gives to a page with visitors. The element can use its owner's words instead.
+ */
 import { epsilonOf } from '../../privacy/epsilon';
 import { outsideHelpers, type Terms } from '../../privacy/policy';
 import type { ConsentFacts, Offer, VisitorStatus } from '../api';
@@ -9,7 +11,9 @@ import { statusText } from '../words/status';
 import { Wording } from '../words/wording';
 
 const EXAMPLES: Readonly<Record<string, ConsentFacts['examples']>> = { images: 'photos', texts: 'texts' };
-/** ε compares a round with one in which another visitor takes part. Two updates differ by twice the clip norm at most. */
+/**
+ * ε compares a round with one in which another visitor takes part. Two updates differ by twice the clip norm at most.
+ */
 const SENSITIVITY = 2;
 
 /** Return the offer for a visitor's examples. Its text has several paragraphs: the summary, and then all details. */

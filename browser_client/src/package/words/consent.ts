@@ -1,8 +1,9 @@
 /**
  * Selects the sentences of a visitor's consent that are true for a run. english.ts has the sentences.
  *
- * Two facts decide. With class sums, the device sends sums of its examples' features instead of a change of the weights.
- * With masks, the server can open only totals of several visitors, unless all helpers, who hold the keys, collude with it.
+ * Two facts decide. With class sums, the device sends sums of its examples' features instead of a change of the
+ * weights. With masks, the server can open only totals of several visitors, unless all helpers, who hold the keys,
+ * collude with it.
  */
 import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, VISITOR_ROUNDS } from '../../schemas/generated/constants';
 import type { ConsentFacts } from '../api';

@@ -1,4 +1,6 @@
-/** Downloads the files of a model from a static web server, with errors that tell a missing file from a lost connection. */
+/**
+ * Downloads the files of a model from a static web server, with errors that tell a missing file from a lost connection.
+ */
 import { ObjectError } from '../../objects/store';
 import type { Progress } from '../api';
 import { InputError } from './problems';
@@ -47,8 +49,8 @@ export async function download(url: string, onProgress: (bytes: Progress) => voi
 }
 
 /**
- * Fetch a file of `size` bytes for an ObjectStore. The store takes a short answer for a lost connection and tries again,
- * which does not help if the server has another file. So the body of such an answer fails with ObjectError.
+ * Fetch a file of `size` bytes for an ObjectStore. The store takes a short answer for a lost connection and tries
+ * again, which does not help if the server has another file. So the body of such an answer fails with ObjectError.
  */
 export async function fetchWhole(url: string, init: RequestInit | undefined, size: number): Promise<Response> {
   const response = await fetch(url, init);

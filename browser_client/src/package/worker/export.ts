@@ -1,6 +1,6 @@
 /**
- * Writes the ZIP file of `Model.export`: a folder like that of `fedbus artifacts build`, with the newly trained weights.
- * Its manifest lists the files by their roles, and the roles that each engine needs.
+ * Writes the ZIP file of `Model.export`: a folder like that of `fedbus artifacts build`, with the newly trained
+ * weights. Its manifest lists the files by their roles, and the roles that each engine needs.
  */
 import { zipSync } from 'fflate';
 import { sha256Hex } from '../../objects/store';

@@ -72,7 +72,9 @@ function isPositiveFloat32(value: unknown): boolean {
   return rounded > 0 && rounded < Infinity;
 }
 
-/** Return the indices to hold out: at least one if `validation` is a positive share, and else none. Throws InputError. */
+/**
+ * Return the indices to hold out: at least one if `validation` is a positive share, and else none. Throws InputError.
+ */
 function holdOut(all: readonly number[], validation: FitRequest['validation'], seed: number): number[] {
   if (isLabelled(validation)) return [];
   const share = validation ?? 0;

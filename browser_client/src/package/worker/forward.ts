@@ -1,6 +1,6 @@
 /**
- * Passes a page's examples through a loaded model without training, for `predict`, `evaluate` and the validation of `fit`.
- * A shard holds the converted examples, and features are what the model's frozen layers make of them.
+ * Passes a page's examples through a loaded model without training, for `predict`, `evaluate` and the validation of
+ * `fit`. A shard holds the converted examples, and features are what the model's frozen layers make of them.
  */
 import type { Engine } from '../../training/engine';
 import type { Shard } from '../../training/kind';

@@ -1,4 +1,6 @@
-/** The file format of `Model.save` and `Model.restore`: trained weights under their names in the user's PyTorch module. */
+/**
+ * The file format of `Model.save` and `Model.restore`: trained weights under their names in the user's PyTorch module.
+ */
 import { CheckError, integer, named, parseJson } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
 import { readMetadata, readWeights, writeWeights } from '../../training/safetensors';

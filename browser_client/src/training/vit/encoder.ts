@@ -5,8 +5,8 @@
  * number of threads.
  *
  * This module only computes addresses, in bytes, and calls the WebAssembly kernels. They multiply a tile (4 rows) by a
- * panel (16 columns), and quantize in blocks of 128 values. layout.ts places the arrays: all threads use those in `shared`,
- * and each has its own `scratch`. threads.ts distributes the parts of each stage.
+ * panel (16 columns), and quantize in blocks of 128 values. layout.ts places the arrays: all threads use those in
+ * `shared`, and each has its own `scratch`. threads.ts distributes the parts of each stage.
  */
 import { BLOCK, type Kernels, PANEL, PANEL_BLOCK, type Products, ROW_BLOCK, TILE } from './kernels';
 import { type Layout, type Linear, MAX_ROWS, roundedUp, type Rows } from './layout';

@@ -1,6 +1,6 @@
 /**
- * Loads the WebAssembly kernels for Vision Transformers, whose sources are in browser_client/kernels. Their arguments are
- * counts, and addresses and strides in bytes. The matrix products come in variants that differ only in speed.
+ * Loads the WebAssembly kernels for Vision Transformers, whose sources are in browser_client/kernels. Their arguments
+ * are counts, and addresses and strides in bytes. The matrix products come in variants that differ only in speed.
  */
 import dataUrl from '../../../kernels/build/kernels.wasm?url&inline';
 import { fromBase64 } from '../../schemas/bytes';

@@ -1,6 +1,7 @@
 /**
- * Finds the fastest variants of the WebAssembly kernels for matrix products. All variants give the same results, but their
- * speed depends on the processor and on the browser's flags. So they are timed before each of the first forward passes.
+ * Finds the fastest variants of the WebAssembly kernels for matrix products. All variants give the same results, but
+ * their speed depends on the processor and on the browser's flags. So they are timed before each of the first forward
+ * passes.
  */
 import type { Kernels, Products, Variants } from './kernels';
 
