@@ -9,10 +9,11 @@ import os
 import sys
 from pathlib import Path
 
+from fedbus.agents.client.device_speed import measure_gflops
 from fedbus.agents.client.objects import ClientObjects, default_cache
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.settings import ClientSettings, DemandSettings, read_demands
-from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, Trainer, measure_gflops
+from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, Trainer
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.crash_points import check_crash_points
@@ -31,7 +32,8 @@ async def _run(arguments: argparse.Namespace) -> None:
     Raises:
         FedbusError: a demand is invalid, the gateway refuses the client, or the engine cannot be used.
     """
-    stop, gateway = asyncio.Event(), Address(arguments.gateway, arguments.token, arguments.ca)
+    stop = asyncio.Event()
+    gateway = Address(arguments.gateway, arguments.token, arguments.ca)
     demands = read_demands(**{name: getattr(arguments, name) for name in DemandSettings.model_fields})
     policy = ClientPolicy(
         demands.require_protection, demands.pins, demands.min_noise, demands.min_users, demands.max_epsilon
@@ -39,17 +41,16 @@ async def _run(arguments: argparse.Namespace) -> None:
 
     async def work(trainer: Trainer) -> None:
         speed = None if arguments.synthetic else await asyncio.to_thread(measure_gflops, arguments.threads)
-        await Client(
-            gateway, arguments.name, trainer, speed=speed, needs_protection=not policy.accepts_plain_runs
-        ).run()
+        client = Client(gateway, arguments.name, trainer, speed=speed, needs_protection=not policy.accepts_plain_runs)
+        await client.run()
 
     objects = ClientObjects(gateway, arguments.cache)
     try:
-        trainer = (
-            SyntheticTrainer(objects, policy=policy)
-            if arguments.synthetic
-            else EngineTrainer(objects, engine=arguments.engine, threads=arguments.threads, policy=policy)
-        )
+        trainer: Trainer
+        if arguments.synthetic:
+            trainer = SyntheticTrainer(objects, policy=policy)
+        else:
+            trainer = EngineTrainer(objects, engine=arguments.engine, threads=arguments.threads, policy=policy)
         log.info("engine: %s", trainer.engine)
         with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
             await run_until(stop, work(trainer))
@@ -57,15 +58,15 @@ async def _run(arguments: argparse.Namespace) -> None:
         await objects.close()
 
 
-def main() -> None:
-    """Run the client. If the gateway refuses it or the engine cannot be used, log one line and exit with 1."""
+def _parse_arguments() -> argparse.Namespace:
     settings = ClientSettings()
     parser = argparse.ArgumentParser(description="Run a native client, which trains for a fedbus gateway.")
     parser.add_argument("--gateway", default=settings.url, help="URL of the gateway")
     parser.add_argument("--token", default=settings.join_token.get_secret_value(), help="join token of the gateway")
     parser.add_argument("--ca", type=Path, default=settings.ca, help="PEM file of the trusted certificate authority")
     # The host's name makes the client's name unique, because containers use the same process ids.
-    default_name = f"{os.uname().nodename.split('.')[0][:20]}-native-{os.getpid()}"
+    host = os.uname().nodename.split(".")[0]
+    default_name = f"{host[:20]}-native-{os.getpid()}"
     parser.add_argument("--name", default=default_name, help="unique name of the client; default: host and process id")
     parser.add_argument("--threads", type=int, default=1, help="number of threads for training (default: 1)")
     parser.add_argument("--engine", help="name of the training engine; default: the best available one")
@@ -79,7 +80,12 @@ def main() -> None:
     demands.add_argument("--min-noise", type=float, help="smallest noise multiplier")
     demands.add_argument("--min-users", type=int, help="fewest users in a sum")
     demands.add_argument("--max-epsilon", type=float, help="largest ε of a run, at δ = 0.00001, compared with zeros")
-    arguments = parser.parse_args()
+    return parser.parse_args()
+
+
+def main() -> None:
+    """Run the client. If the gateway refuses it or the engine cannot be used, log one line and exit with 1."""
+    arguments = _parse_arguments()
     configure(arguments.name, json=ProcessSettings().log_json)
     try:
         warn_of_misspelled(log.warning)

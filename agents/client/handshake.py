@@ -1,4 +1,7 @@
-"""Join a gateway: send the first message ``hello`` and wait for the answer ``welcome``."""
+"""Join a gateway over its WebSocket, for native clients and sites.
+
+The client's first message is ``hello``, with its token and its abilities. The gateway answers ``welcome`` or an error.
+"""
 
 from __future__ import annotations
 
@@ -127,31 +130,40 @@ async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection
     if isinstance(frame, bytes):
         raise ProtocolError("bad_message", "the gateway answered with a binary frame")
     answer = parse_server_message(frame)
-    if isinstance(answer, ErrorMessage):
-        if answer.code in _FATAL_CODES:
-            refusal = TokenRefusedError if answer.code in _TOKEN_CODES else GatewayRefusedError
-            raise refusal(
-                answer.message,
-                hint="check --gateway, --token and the client's name, and that both have the same version",
-            )
-        # Gateways of earlier versions do not know these fields, and have no runs that need them.
-        if answer.code == "bad_message" and hello.class_sums:
-            return await send_hello(
-                socket, hello.model_copy(update={"class_sums": False}), url, needs_protection=needs_protection
-            )
-        if answer.code == "bad_message" and (hello.protection or hello.methods) and not needs_protection:
-            newest = "protection" if hello.protection else "methods"
-            return await send_hello(socket, hello.model_copy(update={newest: False}), url)
-        if answer.code == "bad_message":
-            # Only an older gateway refuses this hello, because it does not know one of the fields.
-            raise GatewayRefusedError(
-                f"the gateway at {without_login(url)} runs an older fedbus than this client: {answer.message}",
-                hint="upgrade the gateway",
-            )
-        raise ProtocolError(answer.code, answer.message)
-    if not isinstance(answer, Welcome):
+    if isinstance(answer, Welcome):
+        return answer
+    if not isinstance(answer, ErrorMessage):
         raise ProtocolError("no_welcome", f"{answer.type} came before welcome")
-    return answer
+    if answer.code in _FATAL_CODES:
+        refusal = TokenRefusedError if answer.code in _TOKEN_CODES else GatewayRefusedError
+        hint = "check --gateway, --token and the client's name, and that both have the same version"
+        raise refusal(answer.message, hint=hint)
+    if answer.code != "bad_message":
+        raise ProtocolError(answer.code, answer.message)
+
+    # Only an older gateway refuses this hello, because it does not know one of the fields. It has no runs that need
+    # such an ability either, so the client tries again without it.
+    ability = _ability_to_drop(hello, needs_protection=needs_protection)
+    if ability is None:
+        raise GatewayRefusedError(
+            f"the gateway at {without_login(url)} runs an older fedbus than this client: {answer.message}",
+            hint="upgrade the gateway",
+        )
+    older_hello = hello.model_copy(update={ability: False})
+    return await send_hello(socket, older_hello, url, needs_protection=needs_protection)
+
+
+def _ability_to_drop(hello: Hello, *, needs_protection: bool) -> str | None:
+    """Return the newest field of ``hello`` that is set, or None if the client cannot do without any."""
+    if hello.class_sums:
+        return "class_sums"
+    if needs_protection:
+        return None
+    if hello.protection:
+        return "protection"
+    if hello.methods:
+        return "methods"
+    return None
 
 
 async def check_reachable(gateway: Address) -> None:
@@ -163,7 +175,8 @@ async def check_reachable(gateway: Address) -> None:
     """
     url = gateway.socket_url
     async with asyncio.timeout(PROBE_S), open_socket(url, gateway.tls()) as socket:
-        name = f"probe-{os.uname().nodename.split('.')[0][:20]}-{os.getpid()}"
+        host = os.uname().nodename.split(".")[0]
+        name = f"probe-{host[:20]}-{os.getpid()}"
         hello = Hello(protocol=PROTOCOL_VERSION, token=gateway.token, client=name, engine=PROBE_ENGINE)
         await send_hello(socket, hello, url)
         await socket.send(Leave().model_dump_json())

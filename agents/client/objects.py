@@ -1,4 +1,8 @@
-"""Download objects, such as models and examples, from the gateway. Check their digests, and cache them."""
+"""Give a native client the objects that its tasks refer to, from its cache or else from the gateway.
+
+An object is an immutable file, such as a model or a user's examples. A ``Ref`` names it by its digest and size, against
+which every download is checked.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +28,8 @@ READ_S = 30.0
 """Seconds without data after which a download counts as interrupted."""
 MAX_IDLE_ATTEMPTS = 6
 """Attempts in a row without any new byte after which a download fails."""
+RETRY_PAUSE_S = 0.1
+"""Seconds before an interrupted download resumes. The pause doubles with each attempt that receives nothing."""
 INLINE_BYTES = 1 << 18
 """Up to this size, reading and hashing takes less time than starting a thread for it."""
 IN_MEMORY_BYTES = 1 << 20
@@ -75,8 +81,8 @@ class ClientObjects:
             ObjectCorruptError: the received bytes have another digest or are too many.
             GatewayUnreachableError: ``MAX_IDLE_ATTEMPTS`` attempts in a row received nothing.
         """
-        if (known := self._memory.get(ref.sha256)) is not None:
-            return known
+        if (in_memory := self._memory.get(ref.sha256)) is not None:
+            return in_memory
         path = await self.path(ref)
         data = path.read_bytes() if ref.size <= INLINE_BYTES else await asyncio.to_thread(path.read_bytes)
         if len(data) <= IN_MEMORY_BYTES:
@@ -129,25 +135,15 @@ class ClientObjects:
                 total -= size
 
     async def _fetch(self, ref: Ref, path: Path) -> None:
-        """Download an object to a temporary file, and move it to ``path``. Resume after a lost connection."""
+        """Write an object to a temporary file, check its digest, and move it to ``path``."""
         self._folder.mkdir(parents=True, exist_ok=True)
         # A process id would not be unique: clients in two containers can share a cache, and both are process 1.
         part = path.with_name(f"{path.name}.{secrets.token_hex(4)}.part")
         try:
-            attempt = 0
             if (pushed := self._memory.get(ref.sha256)) is not None:
                 part.write_bytes(pushed)
-            while pushed is None:
-                size_before = _size(part)
-                try:
-                    await self._download(ref, part)
-                    break
-                except (httpx.HTTPError, GatewayUnreachableError) as error:
-                    # Count only attempts without progress, so that downloads succeed over an unreliable network.
-                    attempt = 0 if _size(part) > size_before else attempt + 1
-                    if attempt == MAX_IDLE_ATTEMPTS:
-                        raise GatewayUnreachableError(f"cannot fetch {ref.sha256}: {why_unreachable(error)}") from None
-                    await asyncio.sleep(0.1 * 2**attempt)
+            else:
+                await self._download_with_retries(ref, part)
             digest = sha256_of(part) if ref.size <= INLINE_BYTES else await asyncio.to_thread(sha256_of, part)
             if digest != ref.sha256:
                 raise ObjectCorruptError(f"the gateway sent bytes with another digest than {ref.sha256}")
@@ -155,7 +151,23 @@ class ClientObjects:
         finally:
             part.unlink(missing_ok=True)
 
+    async def _download_with_retries(self, ref: Ref, part: Path) -> None:
+        # Count only attempts without progress, so that downloads succeed over an unreliable network.
+        idle_attempts = 0
+        while True:
+            size_before = _size(part)
+            try:
+                await self._download(ref, part)
+                return
+            except (httpx.HTTPError, GatewayUnreachableError) as error:
+                has_advanced = _size(part) > size_before
+                idle_attempts = 0 if has_advanced else idle_attempts + 1
+                if idle_attempts == MAX_IDLE_ATTEMPTS:
+                    raise GatewayUnreachableError(f"cannot fetch {ref.sha256}: {why_unreachable(error)}") from None
+                await asyncio.sleep(RETRY_PAUSE_S * 2**idle_attempts)
+
     async def _download(self, ref: Ref, part: Path) -> None:
+        """Request the bytes that ``part`` lacks, once."""
         offset = _size(part)
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         async with self._http.stream("GET", f"/objects/{ref.sha256}", headers=headers) as answer:
@@ -165,7 +177,8 @@ class ClientObjects:
                 raise ObjectMissingError(f"the gateway refuses to send {ref.sha256} (status {error.status})") from None
             if answer.headers.get("content-type", "").startswith("text/html"):
                 raise ForeignAnswerError(answer.status_code, "it is a web page")
-            with part.open("ab" if answer.status_code == 206 else "wb") as file:
+            is_resumed = answer.status_code == httpx.codes.PARTIAL_CONTENT
+            with part.open("ab" if is_resumed else "wb") as file:
                 # With a chunk size, httpx would collect data and lose an incomplete chunk with the connection.
                 async for block in answer.aiter_bytes():
                     file.write(block)

@@ -1,4 +1,9 @@
-"""The native client: connect to the gateway, get tasks, train them, upload the updates, and reconnect if needed."""
+"""The main loop of a native client, which works through the tasks that a gateway assigns to it.
+
+Training runs for the client's whole life, and continues while the connection is lost. Each connection has its own
+asyncio tasks, which read, write, upload and send signs of life. The gateway assigns each task under a *lease*. After
+reconnecting, the client names its leases, and keeps those that the gateway confirms.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +40,7 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadAccepted,
     UploadOffset,
     UploadRejected,
+    Welcome,
     parse_server_messages,
 )
 from fedbus.agents.core.learning.task import TaskProgress
@@ -56,8 +62,12 @@ AHEAD_S = 0.1
 BATCH_S = 0.25
 """Seconds to collect finished updates before uploading them together. Their events then reach the stream together, and
 every reader of the stream handles a batch of events faster than single ones."""
-FIRST_PAUSE_S, LAST_PAUSE_S = 0.1, 5.0
-"""Seconds to wait before the first attempt to reconnect, and at most. The pause doubles with each attempt."""
+FIRST_PAUSE_S = 0.1
+"""Seconds to wait before the first attempt to reconnect. The pause doubles with each attempt."""
+LAST_PAUSE_S = 5.0
+"""Seconds of the longest such pause."""
+LATEST_TASK_WEIGHT = 0.25
+"""Weight of the latest task in the moving average of the tasks' durations."""
 PROGRESS_EVERY_S = 0.2
 """Minimum seconds between two reports of progress, so that fast training does not flood the gateway with them."""
 REPEAT_EVERY_S = 2.0
@@ -201,6 +211,25 @@ class Client:
 
     async def _exchange(self, socket: Socket) -> None:
         """Join the gateway, and exchange messages until the connection ends."""
+        welcome = await self._join_gateway(socket)
+        self._request_tasks()
+        with contextlib.suppress(_ClosedByGateway):
+            try:
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(self._read(socket, SILENT_HEARTBEATS * welcome.heartbeat_s))
+                    group.create_task(self._write(socket))
+                    group.create_task(self._upload_all(socket, group))
+                    group.create_task(_ping(self._outbox, welcome.heartbeat_s))
+                    group.create_task(self._repeat_reports())
+            except BaseExceptionGroup as failures:
+                raise_first(failures)
+            except asyncio.CancelledError:
+                if self._says_goodbye:
+                    await _send_leave(socket)
+                raise
+
+    async def _join_gateway(self, socket: Socket) -> Welcome:
+        """Send ``hello``, and forget what belonged to the previous connection."""
         # ``several`` allows frames with several messages, and ``objects`` allows objects that were not requested.
         hello = Hello(
             protocol=PROTOCOL_VERSION,
@@ -227,21 +256,7 @@ class Client:
         self._outbox = asyncio.Queue()
         self._reminder.over()
         log.info("joined %s with %d tasks", without_login(self._url), len(self._held))
-        self._request_tasks()
-        with contextlib.suppress(_ClosedByGateway):
-            try:
-                async with asyncio.TaskGroup() as group:
-                    group.create_task(self._read(socket, SILENT_HEARTBEATS * welcome.heartbeat_s))
-                    group.create_task(self._write(socket))
-                    group.create_task(self._upload_all(socket, group))
-                    group.create_task(_ping(self._outbox, welcome.heartbeat_s))
-                    group.create_task(self._repeat_reports())
-            except BaseExceptionGroup as failures:
-                raise_first(failures)
-            except asyncio.CancelledError:
-                if self._says_goodbye:
-                    await _send_leave(socket)
-                raise
+        return welcome
 
     async def _read(self, socket: Socket, timeout_s: float) -> None:
         while True:
@@ -277,13 +292,16 @@ class Client:
 
     async def _write(self, socket: Socket) -> None:
         while True:
-            await socket.send((await self._outbox.get()).model_dump_json())
+            message = await self._outbox.get()
+            await socket.send(message.model_dump_json())
 
     def _request_tasks(self) -> None:
         """Request more tasks if the client will soon have none to train."""
         untrained = sum(not work.trained for work in self._held.values())
-        wanted = min(MAX_SLOTS, max(SLOTS, round(AHEAD_S / self._task_s)))
-        missing = min(wanted - untrained, MAX_SLOTS - len(self._held)) - self._requested
+        tasks_ahead = round(AHEAD_S / self._task_s)
+        wanted = min(MAX_SLOTS, max(SLOTS, tasks_ahead))
+        free_slots = MAX_SLOTS - len(self._held)
+        missing = min(wanted - untrained, free_slots) - self._requested
         # Request several tasks together, and not one after each finished task.
         if missing > 0 and untrained <= wanted // 2:
             self._outbox.put_nowait(Ready(tasks=missing))
@@ -308,13 +326,16 @@ class Client:
             except FedbusError as error:
                 self._return_task(work.assignment, error)
             work.trained = True
-            self._task_s += (max(time.monotonic() - began, AHEAD_S / MAX_SLOTS) - self._task_s) / 4
+            # Tasks below this duration would fill all slots anyway.
+            took_s = max(time.monotonic() - began, AHEAD_S / MAX_SLOTS)
+            self._task_s += (took_s - self._task_s) * LATEST_TASK_WEIGHT
             self._upload_soon()
             self._request_tasks()
 
     def _return_task(self, assignment: Assignment, error: FedbusError) -> None:
         """Return a task that was not trained. If the client refuses its run, ask for no more tasks of that run."""
-        task, refuses_run = assignment.task, isinstance(error, ProtectionRefusedError | StatementError)
+        task = assignment.task
+        refuses_run = isinstance(error, ProtectionRefusedError | StatementError)
         if not refuses_run:
             log.warning("cannot train the task of %s: %s", task.user, error.message)
         elif task.run not in self._refused_runs:
@@ -342,19 +363,20 @@ class Client:
     async def _train_one(self, work: Work) -> None:
         loop = asyncio.get_running_loop()
 
-        def progress(now: TaskProgress) -> None:
+        def progress(report: TaskProgress) -> None:
             if work.revoked:
                 raise TaskGivenUpError("the task was revoked")
-            self._latest = work, now, time.monotonic()
+            self._latest = work, report, time.monotonic()
             if time.monotonic() - self._progress_at >= PROGRESS_EVERY_S:
                 self._progress_at = time.monotonic()
-                loop.call_soon_threadsafe(self._report, work, now)
+                loop.call_soon_threadsafe(self._report, work, report)
 
         # The first report of the training can take minutes. The gateway must know earlier that the task has begun.
         progress(TaskProgress("predict", 0))
         work.prepared = True
         following = [other for other in self._held.values() if not other.prepared]
-        async with background(self._prepare(following)) if following else contextlib.nullcontext():
+        downloading = background(self._prepare(following)) if following else contextlib.nullcontext()
+        async with downloading:
             try:
                 work.finished = await self._trainer.run(work.assignment.task, progress)
             finally:
@@ -377,9 +399,9 @@ class Client:
                 if REPEAT_EVERY_S <= time.monotonic() - since < LONGEST_STEP_S:
                     self._report(work, latest)
 
-    def _report(self, work: Work, now: TaskProgress) -> None:
+    def _report(self, work: Work, report: TaskProgress) -> None:
         if not work.revoked:
-            self._outbox.put_nowait(ProgressMessage(lease=work.assignment.lease, **asdict(now)))
+            self._outbox.put_nowait(ProgressMessage(lease=work.assignment.lease, **asdict(report)))
 
     async def _upload_all(self, socket: Socket, group: asyncio.TaskGroup) -> None:
         """Upload finished updates: small ones in parallel, and large ones one after the other."""

@@ -1,4 +1,8 @@
-"""Settings of a native client from the environment: its gateway, and the protection that it demands of runs."""
+"""The settings of a native client, from the environment.
+
+Its *demands* limit the client to protected runs, in which updates are masked. A *pin* is the name and public key of a
+helper, one of the parties that hold the keys of the masks.
+"""
 
 from __future__ import annotations
 
@@ -74,7 +78,8 @@ class DemandSettings(BaseSettings):
     @property
     def pins(self) -> dict[str, str]:
         """The keys of the helpers, by name."""
-        return {name: key for name, _, key in (pin.partition(":") for pin in self.helpers)}
+        parts = [pin.partition(":") for pin in self.helpers]
+        return {name: key for name, _, key in parts}
 
     def environment(self) -> dict[str, str]:
         """Return the variables that give a child process these demands."""
@@ -91,11 +96,12 @@ def read_demands(**options: Any) -> DemandSettings:
     for name, meant in misspelled().items():
         if meant in variables(DemandSettings):
             raise SettingsError(f"{name} is not a setting", hint=f"did you mean {meant}?")
-    given = {name: value for name, value in options.items() if value is not None}
+    set_options = {name: value for name, value in options.items() if value is not None}
     try:
-        return DemandSettings(**given)
+        return DemandSettings(**set_options)
     except ValidationError as error:
         path, _, problem = describe_error(error).partition(": ")
         field = path.partition(".")[0]
         option = "--helper" if field == "helpers" else f"--{field.replace('_', '-')}"
-        raise SettingsError(f"{option if field in given else variable(DemandSettings, field)}: {problem}") from None
+        source = option if field in set_options else variable(DemandSettings, field)
+        raise SettingsError(f"{source}: {problem}") from None

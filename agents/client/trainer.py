@@ -1,4 +1,7 @@
-"""Train tasks, and measure how fast this machine can do that.
+"""Turn a task into an upload, for the native client in ``runner``.
+
+A task is one user's work in one round. It refers to the user's examples (the *shard*) and to the round's settings (the
+*spec*), which the trainer downloads. ``RoundUploads`` encodes the result, and in a protected run masks it.
 
 Longer tasks are trained in a thread, so that the connection to the gateway stays alive meanwhile.
 """
@@ -6,7 +9,6 @@ Longer tasks are trained in a thread, so that the connection to the gateway stay
 from __future__ import annotations
 
 import asyncio
-import base64
 import logging
 import math
 import threading
@@ -14,7 +16,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 import numpy as np
 from pydantic import BaseModel, ValidationError
@@ -46,18 +48,6 @@ connection can wait that long."""
 log = logging.getLogger(__name__)
 Progress = Callable[[TaskProgress], None]
 Schema = TypeVar("Schema", bound=BaseModel)
-SPEED_TEST_MODEL = (
-    "CAg6lAEKEQoBeAoBdxIBMSIGTWF0TXVsChEKATEKAXcSATIiBk1hdE11bAoRCgEyCgF3EgEzIgZNYXRNdWwKEQoBMwoBdxIBeSIG"
-    "TWF0TXVsEgFnWhUKAXgSEAoOCAESCgoDCIACCgMIgAJaFQoBdxIQCg4IARIKCgMIgAIKAwiAAmIVCgF5EhAKDggBEgoKAwiAAgoD"
-    "CIACQgQKABAN"
-)
-"""ONNX model of ``y = x·w·w·w·w`` in base64, written by tests/vectors/make_vectors.py."""
-MATRIX_SIZE = 256
-"""Rows and columns of the matrices."""
-_FLOP = 4 * 2 * MATRIX_SIZE**3
-"""Floating-point operations of one run: four products, with a multiplication and an addition for each term."""
-_WINDOW_S = 0.1
-"""Seconds to measure. This is enough for several runs, and hardly delays a client that starts."""
 
 
 class MalformedObjectError(FedbusError):
@@ -115,7 +105,7 @@ class _BaseTrainer(ABC):
         began = time.monotonic()
         uploads = await self._round(task)
         try:
-            return await self._train(task, uploads, lambda now: progress(uploads.public_progress(now)), began)
+            return await self._train(task, uploads, lambda report: progress(uploads.public_progress(report)), began)
         except (TaskGivenUpError, StatementError):
             raise
         except FedbusError as error:
@@ -137,6 +127,14 @@ class _BaseTrainer(ABC):
         return self._rounds[key]
 
 
+class _OpenModel(NamedTuple):
+    """An engine with a model, and the digest of the model's manifest."""
+
+    digest: str
+    manifest: ArtifactManifest
+    engine: RememberedFeatures
+
+
 class EngineTrainer(_BaseTrainer):
     """Train with an engine, which is a program that computes training steps.
 
@@ -156,7 +154,7 @@ class EngineTrainer(_BaseTrainer):
         self._threads = threads
         # Fail before anything is downloaded. The artifacts may still require another engine.
         self._choice = choose(engine)
-        self._opened: tuple[str, ArtifactManifest, RememberedFeatures] | None = None
+        self._opened: _OpenModel | None = None
         # The engine trains one task at a time. The thread of a revoked task may still use it.
         self._engine_lock = threading.Lock()
         self._last_timing = "", 0.0
@@ -209,21 +207,28 @@ class EngineTrainer(_BaseTrainer):
     async def _vectors(self, task: TaskAssigned, spec: TaskSpec, manifest: ArtifactManifest) -> UserVectors:
         """Download the user's state and the server's control variate, as far as there are any."""
         count = manifest.trainable_count
+        state = None
+        if task.state is not None:
+            state = decode_state(await self._objects.get(task.state), count)
+        control = None
+        if spec.control is not None:
+            control = decode_control(await self._objects.get(spec.control), count)
         return UserVectors(
-            state=None if task.state is None else decode_state(await self._objects.get(task.state), count),
-            control=None if spec.control is None else decode_control(await self._objects.get(spec.control), count),
+            state=state,
+            control=control,
             personal=personal_parameters(manifest.trainable, spec.personal),
         )
 
     async def _open(self, spec: TaskSpec) -> tuple[ArtifactManifest, RememberedFeatures]:
-        if self._opened is None or self._opened[0] != spec.artifacts.sha256:
+        if self._opened is None or self._opened.digest != spec.artifacts.sha256:
             manifest = _parse_object(ArtifactManifest, await self._objects.get(spec.artifacts))
             choice = choose(self._wanted, manifest.offered)
             log.info("engine %s, %s: %s", choice.name, choice.maker.label, choice.reason)
             paths = {role: await self._objects.path(file.ref) for role, file in choice.files(manifest).items()}
             engine = await asyncio.to_thread(open_remembering, manifest, paths, choice=choice, threads=self._threads)
-            self._choice, self._opened = choice, (spec.artifacts.sha256, manifest, engine)
-        return self._opened[1:]
+            self._choice = choice
+            self._opened = _OpenModel(spec.artifacts.sha256, manifest, engine)
+        return self._opened.manifest, self._opened.engine
 
 
 def _parse_object(schema: type[Schema], data: bytes) -> Schema:
@@ -255,8 +260,9 @@ class SyntheticTrainer(_BaseTrainer):
         """Return an update of zeros, with metrics as if every prediction were right."""
         spec = uploads.spec
         zeros = np.zeros(spec.base_model.size // 4, "<u4")
-        seed = np.arange(min(32, len(zeros)), dtype=np.uint32)
-        zeros[: len(seed)] = (np.uint32(task.seed) >> seed) << np.uint32(31)
+        # Bit i of the seed becomes the sign bit of value i.
+        bits = np.arange(min(32, len(zeros)), dtype=np.uint32)
+        zeros[: len(bits)] = (np.uint32(task.seed) >> bits) << np.uint32(31)
         state = np.zeros(len(zeros), np.float32) if spec.keeps_user_state else None
         predictions = tuple(label or 0 for label in task.labels)
         counts = account(predictions, task.labels, spec.steps, task.epochs or spec.epochs)
@@ -268,27 +274,3 @@ class SyntheticTrainer(_BaseTrainer):
             platform=PLATFORM,
         )
         return uploads.encode(task, TaskResult(zeros.view("<f4"), metrics, state))
-
-
-def measure_gflops(threads: int) -> float:
-    """Return how fast onnxruntime multiplies matrices with this many threads, in GFLOP/s.
-
-    Training mostly consists of that. The browser client measures the same.
-    """
-    from fedbus.artifacts.engines.sessions import InferenceSession, ort
-
-    options = ort.SessionOptions()
-    options.intra_op_num_threads = threads
-    options.inter_op_num_threads = 1
-    session = InferenceSession(base64.b64decode(SPEED_TEST_MODEL), options)
-    feeds = {
-        "x": np.ones((MATRIX_SIZE, MATRIX_SIZE), np.float32),
-        "w": np.full((MATRIX_SIZE, MATRIX_SIZE), 1 / MATRIX_SIZE, np.float32),
-    }
-    session.run(None, feeds)
-    began, runs, elapsed = time.perf_counter(), 0, 0.0
-    while elapsed < _WINDOW_S:
-        session.run(None, feeds)
-        runs += 1
-        elapsed = time.perf_counter() - began
-    return runs * _FLOP / elapsed / 1e9

@@ -30,8 +30,10 @@ SLOWEST_STORE = 1e6
 """Bytes a second that a busy gateway is expected to check and store. Heartbeats detect a lost connection earlier."""
 REPORT_EVERY_S = 1.0
 """Seconds between two reports that a long upload advances. The round stays open meanwhile."""
-FIRST_PAUSE_S, LAST_PAUSE_S = 1.0, 8.0
+FIRST_PAUSE_S = 1.0
 """Seconds before an upload begins again that the gateway could not take. The pause doubles with each attempt."""
+LAST_PAUSE_S = 8.0
+"""Seconds of the longest such pause."""
 _BEGIN_AGAIN = frozenset({"spool", "busy", "unknown_upload", "upload_number", "bad_offset", "incomplete"})
 """Codes of errors after which a new ``upload.begin`` can succeed. The gateway then names the offset to continue at."""
 
@@ -105,9 +107,13 @@ class Uploader:
     ) -> ServerMessage:
         """Send an update under a new number, and return the gateway's last answer."""
         self._number += 1
-        number, size = self._number, len(finished.data)
-        answers = self._answers[number] = asyncio.Queue()
+        number = self._number
+        size = len(finished.data)
+        answers: asyncio.Queue[ServerMessage] = asyncio.Queue()
+        self._answers[number] = answers
         wait_s = ANSWER_S + size / SLOWEST_STORE
+
+        # 1. Send a small update whole, or announce a large one.
         if size <= chunk_bytes:
             digest = hashlib.sha256(finished.data).hexdigest()
             whole = WholeUpdate(
@@ -121,9 +127,11 @@ class Uploader:
             await socket.send(UploadBegin(lease=lease, upload=number, size=size, sha256=digest).model_dump_json())
             answer = await _next(answers, wait_s)
             crash_point("client.upload_begun")
-        # Only an update in chunks gets offsets as answers.
-        sent = acknowledged = answer.offset if isinstance(answer, UploadOffset) else size
-        committed, reported_at = False, time.monotonic()
+
+        # 2. Only a large update gets offsets as answers. Keep a window of chunks ahead of them, and commit at the end.
+        sent = answer.offset if isinstance(answer, UploadOffset) else size
+        committed = False
+        reported_at = time.monotonic()
         while isinstance(answer, UploadOffset) and not is_revoked():
             acknowledged = answer.offset
             if not committed and time.monotonic() - reported_at >= REPORT_EVERY_S:

@@ -1,4 +1,9 @@
-"""Check the join tokens of clients and HTTP requests."""
+"""Check the tokens of WebSocket clients and HTTP requests.
+
+A valid token yields a ``Grant``: its role, and the run, site, helper or researcher that it is limited to. The rules are
+in ``AccessTable``. This module keeps that table up to date from the broker, and puts it in front of the gateway's
+paths. A gateway is *open* while it has no tokens and listens only on this machine. Everybody may then do everything.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +15,7 @@ import time
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 
+from pydantic import SecretStr
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -59,14 +65,16 @@ class Access:
     """
 
     def __init__(self, settings: GatewaySettings, login: BusSettings | None = None) -> None:
-        own = login.password.get_secret_value() if login and login.user == GATEWAY and login.password else ""
-        join_token = settings.join_token.get_secret_value() if settings.join_token else ""
-        password = settings.operator_password.get_secret_value() if settings.operator_password else ""
+        broker_password = ""
+        if login and login.user == GATEWAY:
+            broker_password = _text_of(login.password)
+        join_token = _text_of(settings.join_token)
+        operator_password = _text_of(settings.operator_password)
         self.table = AccessTable(
             join_token,
             open_without=is_loopback(settings.host),
-            operators_token=operators_token(password) if password else "",
-            helpers_token=own_helpers_token(own) if own else "",
+            operators_token=operators_token(operator_password) if operator_password else "",
+            helpers_token=own_helpers_token(broker_password) if broker_password else "",
         )
         self.origins = OriginRule(usable_origins(settings.origins), is_open=lambda: self.table.is_open)
         self._has_no_join_token = not join_token
@@ -80,10 +88,10 @@ class Access:
         if bus is None:
             yield
             return
-        known = asyncio.Event()
+        tokens_read = asyncio.Event()
         self._bus = bus
-        async with background(self._follow(bus, known)), background(self._expire()):
-            await known.wait()
+        async with background(self._follow(bus, tokens_read)), background(self._expire()):
+            await tokens_read.wait()
             if self.table.is_open:
                 log.warning("no join token is set: every user of this machine has full access")
             elif self._has_no_join_token and not await bus.tokens.all():
@@ -132,7 +140,10 @@ class Access:
     async def _look_up(self, token: str) -> None:
         """Ask the broker for a token that may have been created after the latest update."""
         now = time.monotonic()
-        if self._bus is None or self.table.is_open or self._lookups.delay(0, now) > 0:
+        if self._bus is None or self.table.is_open:
+            return
+        is_over_rate = self._lookups.delay(0, now) > 0
+        if is_over_rate:
             return
         self._lookups.delay(1, now)
         try:
@@ -153,12 +164,12 @@ class Access:
         """
         return _Guarded(self, role, app, one_run)
 
-    async def _follow(self, bus: Bus, known: asyncio.Event) -> None:
+    async def _follow(self, bus: Bus, tokens_read: asyncio.Event) -> None:
         async for records in bus.tokens.changes():
             self.table.update(records, datetime.now(UTC))
             for record in records:
                 self.origins.learn(record)
-            known.set()
+            tokens_read.set()
 
     async def _expire(self) -> None:
         while True:
@@ -207,10 +218,10 @@ def aborted_with_token(app: ASGIApp) -> ASGIApp:
 
     async def served(scope: Scope, receive: Receive, send: Send) -> None:
         grant: Grant = scope[GRANT]
+        # Each open download, feed and WebSocket has one callback in ``on_end``.
         if grant.site is not None and len(grant.on_end) >= MAX_SITE_STREAMS:
-            await PlainTextResponse("the site has too many downloads\n", 429, {"Retry-After": "1"})(
-                scope, receive, send
-            )
+            too_many = PlainTextResponse("the site has too many downloads\n", 429, {"Retry-After": "1"})
+            await too_many(scope, receive, send)
             return
         with grant.notifying(lambda _: abort_connection(scope)):
             await app(scope, receive, send)
@@ -227,6 +238,10 @@ def address_of(scope: Scope) -> str:
 def process_of(scope: Scope) -> str:
     """Return the ID of the process that has sent a request, or an empty text."""
     return Headers(scope=scope).get(PROCESS_HEADER, "")[:MAX_PROCESS_ID]
+
+
+def _text_of(secret: SecretStr | None) -> str:
+    return secret.get_secret_value() if secret else ""
 
 
 def _bearer(scope: Scope) -> str:

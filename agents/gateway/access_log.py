@@ -1,4 +1,7 @@
-"""Write to the audit trail which token reads the data of a site, and which process of a site is refused.
+"""Write the gateway's entries in the audit trail of sites, the institutions that train on their own data.
+
+An entry records which token has read a site's summary, updates or scores, or that a second process has tried to use a
+site's token. A ``Grant`` describes the token of a request.
 
 Callers wait for the entry before they send the data, so a crash cannot lose it.
 """
@@ -35,8 +38,8 @@ class AccessLog:
     async def read(self, grant: Grant, data: Iterable[SiteData]) -> None:
         """Record that a token gets these data. A site gets only its own, which needs no entry."""
         if grant.site is None:
-            for each in data:
-                await self._write("read", grant, each)
+            for part in data:
+                await self._write("read", grant, part)
 
     async def read_object(self, grant: Grant, sha256: str) -> None:
         """Record that a token gets an object, if it has updates or scores of sites."""

@@ -42,7 +42,8 @@ def as_semver(python_version: str) -> str:
     release = re.match(r"\d+(\.\d+){0,2}", python_version)
     numbers = release.group() if release else "0"
     suffix = re.findall(r"[0-9A-Za-z]+", python_version.removeprefix(numbers))
-    return "-".join([".".join([*numbers.split("."), "0", "0"][:3]), *suffix])
+    major, minor, patch = [*numbers.split("."), "0", "0"][:3]
+    return "-".join([f"{major}.{minor}.{patch}", *suffix])
 
 
 class ClientPackage:
@@ -68,14 +69,16 @@ class ClientPackage:
         """
         folder = self._dashboard / FOLDER
         beside = {name: self._dashboard / name for name in self.files if not (folder / name).exists()}
-        missing = [name for name, path in beside.items() if not path.is_file()] if self._manifest else [MANIFEST]
+        missing = [name for name, path in beside.items() if not path.is_file()]
+        if not self._manifest:
+            missing = [MANIFEST]
         if missing:
             raise ClientNotBuiltError(f"{NAME} is not built: {missing[0]} is missing", hint="run `make setup`")
         within = {path.relative_to(folder).as_posix(): path for path in folder.rglob("*") if path.is_file()}
         manifest = json.dumps(self._manifest | {"version": self.version}, indent=2, ensure_ascii=False)
-        return {name: path.read_bytes() for name, path in (within | beside).items()} | {
-            MANIFEST: f"{manifest}\n".encode()
-        }
+        contents = {name: path.read_bytes() for name, path in (within | beside).items()}
+        contents[MANIFEST] = f"{manifest}\n".encode()
+        return contents
 
     def tarball(self) -> bytes:
         """Return the tarball for npm. It has no times, owners or modes of this machine, so lock files stay valid.
@@ -90,6 +93,7 @@ class ClientPackage:
         ):
             for name, data in sorted(self.contents().items()):
                 entry = tarfile.TarInfo(f"{FOLDER}/{name}")
-                entry.size, entry.mtime = len(data), MODIFIED_TIME
+                entry.size = len(data)
+                entry.mtime = MODIFIED_TIME
                 archive.addfile(entry, io.BytesIO(data))
         return packed.getvalue()

@@ -1,4 +1,4 @@
-"""The public paths for the package ``fedbus-client``: what the gateway accepts from it, and its tarball for npm."""
+"""The public HTTP paths for ``fedbus-client``, the JavaScript package with which other websites take part in runs."""
 
 from __future__ import annotations
 
@@ -37,7 +37,9 @@ class ClientPaths:
         self._package = package
         self._origins = origins
         self._version = version("fedbus")
-        self._public = {INFO_PATH, *(f"/{name}{zipped}" for name in package.files for zipped in ("", ".gz"))}
+        self._public = {INFO_PATH}
+        for name in package.files:
+            self._public.update((f"/{name}", f"/{name}.gz"))
         self._packing = asyncio.Lock()
         self._packed: bytes | None = None
 
@@ -72,7 +74,8 @@ class ClientPaths:
             return PlainTextResponse(f"this gateway has only {self._package.tarball_name}\n", 404)
         try:
             async with self._packing:
-                self._packed = self._packed or await asyncio.to_thread(self._package.tarball)
+                if self._packed is None:
+                    self._packed = await asyncio.to_thread(self._package.tarball)
         except ClientNotBuiltError as error:
             return PlainTextResponse(f"{error.message} ({error.hint}) [{error.code}]\n", 503)
         return Response(self._packed, media_type="application/gzip")

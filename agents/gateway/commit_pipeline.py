@@ -1,6 +1,8 @@
 """Commit updates: check their bytes, store them and publish ``update.submitted``.
 
 The gateway's core, which does no I/O itself, requests each commit with a ``CommitUpdate`` and gets the result.
+In runs with personal models or control variates, an upload also contains the user's *state*, which is stored
+separately.
 """
 
 from __future__ import annotations
@@ -78,6 +80,7 @@ class CommitPipeline:
         self._add(self._check, _Commit(effect))
 
     def _add(self, stage: _Stage, commit: _Commit) -> None:
+        """Queue an update for a stage, and start that stage if it is idle."""
         if commit.size > SHORT_BYTES and stage != self._publish:
             self._start(stage([commit]))
         elif stage in self._waiting:
@@ -102,7 +105,8 @@ class CommitPipeline:
             return [self._check_one(commit) for commit in batch]
 
         is_quick = sum(commit.size for commit in batch) <= MAX_IN_MEMORY
-        for commit, error in zip(batch, check_all() if is_quick else await asyncio.to_thread(check_all), strict=True):
+        errors = check_all() if is_quick else await asyncio.to_thread(check_all)
+        for commit, error in zip(batch, errors, strict=True):
             crash_point("gateway.checked")
             if error is None:
                 self._add(self._store, commit)
@@ -110,7 +114,8 @@ class CommitPipeline:
                 self._fail([commit], error)
 
     def _check_one(self, commit: _Commit) -> Exception | None:
-        effect, upload = commit.effect, commit.effect.upload
+        effect = commit.effect
+        upload = commit.effect.upload
         try:
             data = self._spool.read(upload) if upload.data is None else upload.data
             commit.checked = validate_upload(data, upload.sha256, effect.metrics, effect.expected, effect.seals)
@@ -122,7 +127,10 @@ class CommitPipeline:
     async def _store(self, batch: Sequence[_Commit]) -> None:
         """Store the updates and the states of their users. An update with a wrong digest gets no reference."""
         try:
-            await (self._store_large(batch[0]) if batch[0].size > SHORT_BYTES else self._store_small(batch))
+            if batch[0].size > SHORT_BYTES:
+                await self._store_large(batch[0])
+            else:
+                await self._store_small(batch)
         except Exception as error:
             self._fail(batch, error)
             return
@@ -138,15 +146,22 @@ class CommitPipeline:
         states = [bytes(commit.checked.state) for commit in batch if commit.checked.state is not None]
         state_refs = iter(await self._bus.objects.put_all(states))
         contents = [bytes(commit.checked.update) for commit in batch]
-        digests = [
-            commit.effect.upload.sha256 if commit.checked.state is None else hashlib.sha256(content).hexdigest()
-            for commit, content in zip(batch, contents, strict=True)
-        ]
-        for commit, ref in zip(batch, await self._bus.objects.put_parts(contents, digests=digests), strict=True):
-            commit.update, commit.state = ref, None if commit.checked.state is None else next(state_refs)
+        digests = []
+        for commit, content in zip(batch, contents, strict=True):
+            if commit.checked.state is None:
+                digests.append(commit.effect.upload.sha256)
+            else:
+                # The upload's digest also covers the state.
+                digests.append(hashlib.sha256(content).hexdigest())
+        update_refs = await self._bus.objects.put_parts(contents, digests=digests)
+        for commit, ref in zip(batch, update_refs, strict=True):
+            commit.update = ref
+            if commit.checked.state is not None:
+                commit.state = next(state_refs)
 
     async def _store_large(self, commit: _Commit) -> None:
-        objects, upload = self._bus.objects, commit.effect.upload
+        objects = self._bus.objects
+        upload = commit.effect.upload
         if commit.checked.state is None:
             with contextlib.suppress(ObjectCorruptError):
                 # ``put_file`` would hash the bytes twice, and a complete upload does not change.
@@ -156,7 +171,8 @@ class CommitPipeline:
             commit.update = await objects.put(commit.checked.update)
 
     async def _publish(self, batch: Sequence[_Commit]) -> None:
-        now, events = time.monotonic(), []
+        now = time.monotonic()
+        events = []
         for commit in batch:
             assert commit.update is not None
             event = commit.effect.submission(commit.update, commit.checked.norm, now, commit.state)
@@ -169,9 +185,8 @@ class CommitPipeline:
         crash_point("gateway.submitted")
         for commit, result in zip(batch, results, strict=True):
             if isinstance(result, ConflictingEventError):
-                self._fail(
-                    [commit], UpdateRefusedError("duplicate", "another update of this user was submitted before")
-                )
+                duplicate = UpdateRefusedError("duplicate", "another update of this user was submitted before")
+                self._fail([commit], duplicate)
             else:
                 self._report(commit.effect, None)
 

@@ -1,6 +1,6 @@
 """Limits for slow or greedy peers: open sockets, requests that do not arrive, unread responses and WebSocket frames.
 
-``socket_eviction.py`` chooses the socket to close if there are too many.
+``uvicorn_protocols.py`` applies them, and ``socket_eviction.py`` chooses the socket to close if there are too many.
 """
 
 from __future__ import annotations
@@ -16,8 +16,9 @@ from websockets.frames import DATA_OPCODES, Frame
 from fedbus.agents.core.client_protocol.access import TokenBucket
 
 log = logging.getLogger(__name__)
-NO_REQUEST, NOT_READ = "no complete request arrived in time", "the peer does not read the response"
-"""Reasons for the log."""
+# The reasons that an ``AbortTimer`` logs.
+NO_REQUEST = "no complete request arrived in time"
+NOT_READ = "the peer does not read the response"
 MAX_UNREAD_BYTES = 1 << 17
 """Bytes of unread messages above which a WebSocket ping closes the connection instead of adding a pong."""
 FRAMES_PER_S = 2_000.0
@@ -80,5 +81,6 @@ class FrameLimit:
         """
         if frame.opcode in DATA_OPCODES:
             self._fragments = 0 if frame.fin else self._fragments + 1
-        if self._rate.delay(1, time.monotonic()) > 0 or self._fragments > MAX_FRAGMENTS:
+        is_too_fast = self._rate.delay(1, time.monotonic()) > 0
+        if is_too_fast or self._fragments > MAX_FRAGMENTS:
             raise exceptions.ProtocolError("too many frames")

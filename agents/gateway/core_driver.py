@@ -3,6 +3,9 @@
 The core, ``fedbus.agents.core.client_protocol``, decides about clients, tasks and updates, and does no I/O itself. An
 *effect* is an object that describes I/O that the core requests, such as ``SendMessage``. This module performs all
 effects, with the help of ``Spool`` for the files of uploads and of ``CommitPipeline`` for complete updates.
+
+At its start, the gateway follows the broker's stream of events from the oldest open run on. It reads the runs that
+finished earlier in the background, which is called *recall*.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack, ExitStack, suppress
 from dataclasses import dataclass, field
@@ -20,7 +23,6 @@ from typing import Any, Self
 from fedbus.agents.core.client_protocol import effects
 from fedbus.agents.core.client_protocol.access import AccessRefusedError
 from fedbus.agents.core.client_protocol.connections import ClientSession
-from fedbus.agents.core.client_protocol.error_codes import NOT_READING, CloseReason
 from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
@@ -28,6 +30,7 @@ from fedbus.agents.core.client_protocol.seats import Seats
 from fedbus.agents.core.schemas.events import RoundPlanned, RunFinished, RunStarted, TaskAssigned
 from fedbus.agents.gateway.access import Access
 from fedbus.agents.gateway.access_log import AccessLog
+from fedbus.agents.gateway.client_outbox import Outbox
 from fedbus.agents.gateway.commit_pipeline import CommitPipeline
 from fedbus.agents.gateway.lease_tokens import LeaseSigner
 from fedbus.agents.gateway.object_cache import ObjectCache
@@ -43,7 +46,7 @@ from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import gather_or_cancel, raise_first
 from fedbus.bus.schemas.subjects import EVENTS, events_of_type
-from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.bus.schemas.values import Ref
 from fedbus.bus.workers.consumer import EventDelivery
 
 log = logging.getLogger(__name__)
@@ -56,44 +59,6 @@ PREFETCH_S = 0.5
 MIN_PENDING_TASKS = 64_000
 """Unacknowledged tasks that the broker allows at least. The tasks of other runs that the gateway passes over for a
 client count too, and the broker delivers no new task at this number."""
-OUTBOX_CAPACITY = 256
-"""Maximum number of messages that wait for one client: four for each of the 64 tasks that it may have. The four are the
-assignment and up to three objects."""
-
-
-class Outbox:
-    """The messages to one client, in order. The client is disconnected when more than ``OUTBOX_CAPACITY`` wait."""
-
-    def __init__(self) -> None:
-        self._waiting: deque[Frozen | bytes] = deque()
-        self._close_reason: CloseReason | None = None
-        self._changed = asyncio.Event()
-
-    def send(self, message: Frozen | bytes) -> bool:
-        """Queue a message or an object; return False if the client is disconnected because it does not read."""
-        if full := len(self._waiting) >= OUTBOX_CAPACITY:
-            self._waiting.clear()
-            self.close(NOT_READING)
-        self._waiting.append(message)
-        self._changed.set()
-        return not full
-
-    def close(self, reason: CloseReason) -> None:
-        """Close the connection after the queued messages. Only the first reason counts."""
-        self._close_reason = self._close_reason or reason
-        self._changed.set()
-
-    async def next(self) -> list[Frozen | bytes] | CloseReason:
-        """Wait for messages and return all of them, or the close reason after the last one."""
-        while not self._waiting and self._close_reason is None:
-            self._changed.clear()
-            await self._changed.wait()
-        if self._waiting:
-            waiting = list(self._waiting)
-            self._waiting.clear()
-            return waiting
-        assert self._close_reason is not None
-        return self._close_reason
 
 
 @dataclass
@@ -159,8 +124,9 @@ class CoreDriver:
                     max_ack_pending=max(MIN_PENDING_TASKS, self.settings.max_clients * MAX_SLOTS),
                 )
             )
-            # At an edge site, the tokens of the main fedbus must not give access to the edge's examples.
-            await opening.enter_async_context(self.access.following(None if self.location.edge else self.bus))
+            # At an edge, the tokens of the main fedbus must not give access to the edge's examples.
+            token_source = None if self.location.edge else self.bus
+            await opening.enter_async_context(self.access.following(token_source))
             self._group = await opening.enter_async_context(asyncio.TaskGroup())
             self._pipeline = CommitPipeline(self.bus, self.spool, self._group.create_task, self._report_result)
             opening.callback(self._stop)
@@ -271,6 +237,7 @@ class CoreDriver:
     # Background tasks
 
     async def _follow(self) -> None:
+        """Pass each event of the stream to the core."""
         start = await find_start_position(self.bus)
         self.runs.begin(start.after)
         self._start_cancellable(self._recall())
@@ -279,10 +246,12 @@ class CoreDriver:
                 if isinstance(item, CaughtUp):
                     self.core.pool.caught_up()
                 else:
-                    if isinstance(data := item.event.data, RoundPlanned) and self.core.is_caught_up:
+                    data = item.event.data
+                    if isinstance(data, RoundPlanned) and self.core.is_caught_up:
                         # Every client that gets a task of the round needs these objects.
                         self._start_cancellable(self.object_cache.prefetch([data.spec, data.base_model]))
-                    self.core.event_read(item, *await self.documents.named_in(item.event.data))
+                    dataset, manifest = await self.documents.named_in(data)
+                    self.core.event_read(item, dataset, manifest)
                     if isinstance(data, RunStarted | RunFinished):
                         self.open_runs_changed.set()
                         self.open_runs_changed = asyncio.Event()
@@ -298,6 +267,7 @@ class CoreDriver:
             self._progressed.notify_all()
 
     async def _tick(self) -> None:
+        """Call the core at each of its deadlines."""
         while True:
             self.core.tick(time.monotonic())
             self._start_effects()
@@ -327,7 +297,8 @@ class CoreDriver:
             case effects.PushObject(connection, ref):
                 # If the object is not in memory, the client downloads it.
                 data = self.object_cache.peek(ref)
-                if (state := self._connections.get(connection)) is not None and data:
+                state = self._connections.get(connection)
+                if state is not None and data:
                     state.outbox.send(data)
             case effects.CloseConnection(connection, reason):
                 if (state := self._connections.get(connection)) is not None:
@@ -350,7 +321,9 @@ class CoreDriver:
                 self._group.create_task(self._perform(effect))
 
     async def _check_token(self, connection: ClientSession, hello: Hello) -> None:
-        presence, state = self.core.presence, self._connections.get(connection)
+        """Admit or refuse a client. A site gets the name in its token, and a client of a public token a pseudonym."""
+        presence = self.core.presence
+        state = self._connections.get(connection)
         if state is None:
             return
 
@@ -403,6 +376,7 @@ class CoreDriver:
         self._start_effects()
 
     async def _perform(self, step: effects.FrameEffect) -> None:
+        """Perform an effect whose result the core waits for."""
         result: effects.Result = None
         match step:
             case effects.OpenUpload(upload):
@@ -434,7 +408,9 @@ class CoreDriver:
         """Report a result to the core, start the effects that follow, and wake the connection that waited."""
         connection = self.core.take_result(step, result, time.monotonic())
         self._start_effects()
-        if connection is not None and (state := self._connections.get(connection)) is not None:
+        if connection is None:
+            return
+        if (state := self._connections.get(connection)) is not None:
             state.resumed.set()
 
 

@@ -48,7 +48,7 @@ class OriginRule:
 
     Args:
         listed: the origins that the operator allows.
-        is_open: returns True while clients need no token. ``*`` then allows nothing, because every site that the
+        is_open: returns True while clients need no token. ``*`` then allows nothing, because every website that the
             operator visits could read the examples.
     """
 
@@ -66,10 +66,14 @@ class OriginRule:
 
     def unlisted_origin(self, headers: Headers) -> str | None:
         """Return the origin of a request, unless it comes from the gateway's own page, a listed one, or no page."""
-        origin, host = headers.get("origin"), headers.get("host")
+        origin = headers.get("origin")
+        host = headers.get("host")
         is_own = origin in (f"http://{host}", f"https://{host}")
-        is_listed = origin in self._listed or (EVERY_ORIGIN in self._listed and not self._is_open())
-        return None if is_own or is_listed else origin
+        if is_own or origin in self._listed:
+            return None
+        if EVERY_ORIGIN in self._listed and not self._is_open():
+            return None
+        return origin
 
     def is_named_by(self, origin: str, token_id: str) -> bool:
         """Return whether the token with this ID names an origin."""
@@ -134,7 +138,8 @@ class CrossOrigin:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        await self._app_for(scope)(scope, receive, send)
+        app = self._app_for(scope)
+        await app(scope, receive, send)
 
     def _app_for(self, scope: Scope) -> ASGIApp:
         if scope["type"] != "http" or scope["method"] == "POST":
@@ -143,12 +148,16 @@ class CrossOrigin:
         if not CLIENT_PATHS.fullmatch(scope["path"]):
             if not preflight:
                 return self._app
-            return self._allowed if self._is_public(scope["path"]) else _refusal("this path is not for other origins")
+            if self._is_public(scope["path"]):
+                return self._allowed
+            return _refusal("this path is not for other origins")
         headers = Headers(scope=scope)
         if self._rule.allows(headers):
             scope[TOKEN_ORIGIN] = self._rule.unlisted_origin(headers)
             return self._allowed
-        return _refusal(f"this page is refused: {self._rule.reason}") if preflight else self._not_stored
+        if preflight:
+            return _refusal(f"this page is refused: {self._rule.reason}")
+        return self._not_stored
 
     async def _not_stored(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a response that the page may not read. From a cache, it would still fail once the origin is allowed."""

@@ -1,4 +1,4 @@
-"""Write the HTML that puts a run into a page of another site."""
+"""Write the HTML that the owner of a website pastes into a page, so that its visitors can take part in a run."""
 
 from __future__ import annotations
 

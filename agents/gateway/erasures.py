@@ -1,4 +1,8 @@
-"""Drop the gateway's copies of whatever the operator has erased at the broker."""
+"""Drop the gateway's copies of whatever the operator has erased at the broker.
+
+Deleting a run, or withdrawing a site with all that it has sent, leaves a note at the broker. The gateway polls the
+number of these notes. Its copies are cached objects, the sites' summaries of their data, and unfinished uploads.
+"""
 
 from __future__ import annotations
 
@@ -47,6 +51,7 @@ async def _forget_summaries(driver: CoreDriver, presence: SitePresence) -> None:
 
 
 async def _clean_runs(driver: CoreDriver) -> None:
+    """Delete the uploads of all runs with an erasure, and rebuild their lines in the list of runs."""
     events = stored_events(driver.bus, [filter_of(SiteWithdrawn), filter_of(RunDeleted)])
     runs = {stored.event.data.run async for stored in events}
     driver.spool.delete_runs(runs)

@@ -58,34 +58,39 @@ class EventFeed:
         query = QueryParams(scope.get("query_string", b""))
         since = Headers(scope=scope).get("last-event-id") or query.get("since") or "0"
         if not NAME_PATTERN.fullmatch(run) or not _SEQUENCE.fullmatch(since):
-            await PlainTextResponse(
-                "the run's name is invalid, or since or Last-Event-ID is not a stream sequence\n", 400
-            )(scope, receive, send)
-        elif self.watchers >= self._max_watchers:
+            text = "the run's name is invalid, or since or Last-Event-ID is not a stream sequence\n"
+            await PlainTextResponse(text, 400)(scope, receive, send)
+            return
+        if self.watchers >= self._max_watchers:
             await PlainTextResponse("too many open event feeds\n", 503, {"Retry-After": "10"})(scope, receive, send)
-        else:
-            self.watchers += 1
-            grant: Grant = scope[GRANT]
-            token_ended = asyncio.Event()
-            try:
-                with (
-                    grant.open_feed(self._max_token_watchers, address_of(scope)),
-                    grant.notifying(lambda _: token_ended.set()),
-                ):
-                    if await self._is_unknown(run, grant, waits=query.get("wait") != "0"):
-                        await PlainTextResponse(f"there is no run {run} [run_unknown]\n", 404)(scope, receive, send)
-                        return
-                    await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
-                    if scope["method"] != "HEAD":
-                        await self._feed(run, int(since), scope, token_ended, receive, send)
-                    else:
-                        await send({"type": "http.response.body", "body": b""})
-            except AccessRefusedError as error:
-                await refusal(error)(scope, receive, send)
-            finally:
-                self.watchers -= 1
+            return
+        self.watchers += 1
+        try:
+            await self._respond(run, int(since), scope, receive, send, waits=query.get("wait") != "0")
+        except AccessRefusedError as error:
+            await refusal(error)(scope, receive, send)
+        finally:
+            self.watchers -= 1
+
+    async def _respond(self, run: str, since: int, scope: Scope, receive: Receive, send: Send, *, waits: bool) -> None:
+        """Send the events after the sequence ``since``. Raises AccessRefusedError if the token has too many feeds."""
+        grant: Grant = scope[GRANT]
+        token_ended = asyncio.Event()
+        with (
+            grant.open_feed(self._max_token_watchers, address_of(scope)),
+            grant.notifying(lambda _: token_ended.set()),
+        ):
+            if await self._is_unknown(run, grant, waits=waits):
+                await PlainTextResponse(f"there is no run {run} [run_unknown]\n", 404)(scope, receive, send)
+                return
+            await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
+            if scope["method"] == "HEAD":
+                await send({"type": "http.response.body", "body": b""})
+            else:
+                await self._feed(run, since, scope, token_ended, receive, send)
 
     async def _is_unknown(self, run: str, grant: Grant, *, waits: bool) -> bool:
+        """Return whether this reader is told that the run does not exist."""
         # Ask the broker, because this gateway may not have read a new run yet.
         if grant.helper is not None:
             return await run_of_helper(self._bus, run, grant.helper) is None
@@ -93,8 +98,12 @@ class EventFeed:
             return await self._driver.documents.owner_of(run) != grant.researcher
         if grant.site is not None:
             start = await self._bus.find(filter_of(RunStarted, run=run))
-            return not (start and isinstance(it := start.event.data, RunStarted) and grant.site in it.config.sites)
-        return not waits and await self._bus.find(filter_of(RunStarted, run=run)) is None
+            if start is None or not isinstance(start.event.data, RunStarted):
+                return True
+            return grant.site not in start.event.data.config.sites
+        if waits:
+            return False
+        return await self._bus.find(filter_of(RunStarted, run=run)) is None
 
     async def _feed(
         self, run: str, since: int, scope: Scope, token_ended: asyncio.Event, receive: Receive, send: Send
@@ -117,9 +126,10 @@ class EventFeed:
 
     async def _queue_events(self, run: str, since: int, scope: Scope, queue: asyncio.Queue[str]) -> None:
         grant: Grant = scope[GRANT]
+        # Sites and helpers of early versions reject unknown fields, so they get events without those.
         is_reduced = bool(grant.site or grant.helper) and has_first_revision(scope)
         site_data = self._driver.runs.site_data
-        # The gateway may not have recalled a finished run yet, and the feed may begin after its first event.
+        # The gateway may not have read a finished run yet, and the feed may begin after its first event.
         if started := await self._driver.documents.start_of(run):
             site_data.fold(started)
         async with self._bus.follow(events_of(run), after=since) as items:

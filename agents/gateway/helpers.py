@@ -1,4 +1,8 @@
-"""The paths below ``/helpers/NAME``: a helper of protected runs finds its runs there, and sends its three messages.
+"""The paths below ``/helpers/NAME``, through which a helper takes part in protected runs.
+
+In such a run, clients mask their updates, and encrypt the seed of each mask for a helper as a *seal*. A helper sends
+three kinds of message: its signed *statement* of the run's terms, its *check* of a round's seals, and the *sum* of the
+round's masks.
 
 The gateway publishes each message as an event. An event is written once, so a repeated message changes nothing, and one
 with other content gets the status 409. The checks ask the broker, because another gateway may be ahead of this one.
@@ -7,18 +11,16 @@ with other content gets the status 409. The checks ask the broker, because anoth
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeVar
 
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.core.learning.encodings import encoded_size
-from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.rounds.helper_rules import check_joined
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.schemas.events import (
@@ -33,38 +35,31 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS, HelpedRuns
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.request_body import InvalidRequestError, read_bytes
-from fedbus.agents.gateway.revisions import readable_json
+from fedbus.agents.gateway.party_responses import HelperMessageError as HelperMessageError  # MOVED
+from fedbus.agents.gateway.party_responses import error_response as error_response  # MOVED
+from fedbus.agents.gateway.party_responses import when_changed
+from fedbus.agents.gateway.request_body import read_bytes
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import run_until
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, filter_of
 
-WAIT_S = 15.0
-"""Seconds for which a request for a helper's runs waits for a change. Proxies often allow only 30."""
 Handler = Callable[[Request], Awaitable[Response]]
 M = TypeVar("M", HelperJoined, SealsChecked)
-
-
-class HelperMessageError(FedbusError):
-    """The gateway does not accept a helper's message, because it does not fit the run. The message says why.
-
-    Check that helper and gateway have the same version, and that only one helper has this name.
-    """
-
-    code = "helper_message"
 
 
 async def run_of_helper(bus: Bus, run: str, helper: str) -> RunStarted | None:
     """Return the start of a run, or None if it does not exist or does not name this helper."""
     stored = await bus.find(filter_of(RunStarted, run=run))
-    if stored is None or not isinstance(started := stored.event.data, RunStarted):
+    if stored is None:
         return None
-    return started if helper in protection_of(started.config).helpers else None
+    started = stored.event.data
+    if isinstance(started, RunStarted) and helper in protection_of(started.config).helpers:
+        return started
+    return None
 
 
 def for_helper(handler: Handler) -> Handler:
@@ -82,39 +77,13 @@ def for_helper(handler: Handler) -> Handler:
     return handled
 
 
-def error_response(error: FedbusError) -> Response:
-    """Return the response for a helper or a site. It repeats its message after 503, and gives up after 400 or 409."""
-    is_invalid = isinstance(error, HelperMessageError | StatementError | InvalidRequestError)
-    status = 409 if isinstance(error, ConflictingEventError) else 400 if is_invalid else 503
-    hint = f" ({error.hint})" if error.hint and status == 503 else ""
-    return PlainTextResponse(f"{error.message}{hint} [{error.code}]\n", status)
-
-
-async def when_changed(
-    request: Request, listed: Callable[[], BaseModel], driver: CoreDriver, stop: asyncio.Event
-) -> Response:
-    """Return a list of open runs. Wait up to ``WAIT_S`` seconds while the SHA-256 of its JSON is ``?known=``."""
-
-    def body() -> bytes:
-        return readable_json(listed(), request.scope).encode()
-
-    async def changed() -> None:
-        while hashlib.sha256(body()).hexdigest() == request.query_params.get("known"):
-            await driver.open_runs_changed.wait()
-
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(WAIT_S):
-            await run_until(stop, changed())
-    if stop.is_set():
-        return PlainTextResponse("the gateway is stopping\n", 503)
-    return Response(body(), media_type=JSON_TYPE)
-
-
 class HelperPaths:
     """The endpoints. ``stop`` ends the requests that wait for a change."""
 
     def __init__(self, driver: CoreDriver, stop: asyncio.Event) -> None:
-        self._driver, self._bus, self._stop = driver, driver.bus, stop
+        self._driver = driver
+        self._bus = driver.bus
+        self._stop = stop
 
     async def runs(self, request: Request) -> Response:
         """Return the open runs that name the helper. Wait while their digest is that of ``?known=``."""
@@ -139,9 +108,11 @@ class HelperPaths:
 
     async def sum(self, request: Request) -> Response:
         """Store the sum of a closed round's masks, and publish ``masks.summed``."""
+        # The size of the body follows from the run, so the query is checked first, with a placeholder for the sum.
         empty = reference_to("0" * 64, 0, DEFAULT_TYPE)
         summed = _validated({**request.query_params, "helper": request.path_params["helper"], "sum": empty})
-        started, closing = await self._open_run(summed.run, summed.helper), await self._closing(summed)
+        started = await self._open_run(summed.run, summed.helper)
+        closing = await self._closing(summed)
         size = encoded_size(started.config.encoding, await self._values(started, summed.round))
         total = await read_bytes(request, DEFAULT_TYPE, size)
         if len(total) != size:

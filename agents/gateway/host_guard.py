@@ -1,4 +1,4 @@
-"""Refuse requests that name another host, use an unsupported method, or state their length twice."""
+"""Refuse dangerous requests before they reach any path of the gateway. ``HostGuard`` describes them."""
 
 from __future__ import annotations
 
@@ -91,9 +91,13 @@ class HostGuard:
         if not hosts:
             return
         name = _host_name(hosts[0])
-        if len(hosts) > 1 or not (name in self._names or _is_address(name) or not self._is_open()):
-            shown = f"{hosts[0][:SHOWN_HOST_CHARACTERS]!r}{'…' if len(hosts[0]) > SHOWN_HOST_CHARACTERS else ''}"
-            raise HostRefusedError(f"this gateway does not serve the host name {shown}", hint=_how_to_serve(name))
+        is_served = name in self._names or _is_address(name) or not self._is_open()
+        if is_served and len(hosts) == 1:
+            return
+        shown = repr(hosts[0][:SHOWN_HOST_CHARACTERS])
+        if len(hosts[0]) > SHOWN_HOST_CHARACTERS:
+            shown += "…"
+        raise HostRefusedError(f"this gateway does not serve the host name {shown}", hint=_how_to_serve(name))
 
 
 def _how_to_serve(name: str) -> str:
@@ -111,9 +115,14 @@ def _host_name(host: str) -> str:
 
 def own_names(listens_on: str, more: Iterable[str]) -> set[str]:
     """Return the host names of a gateway that listens on this address; ``more`` are those that the operator set."""
-    # The operator may have copied a name with its port from the address bar. IPv6 addresses have more than one colon.
-    names = {"localhost", listens_on, *(_host_name(name) if name.count(":") == 1 else name for name in more)}
-    return names if is_loopback(listens_on) else {*names, socket.gethostname(), socket.getfqdn()}
+    names = {"localhost", listens_on}
+    for name in more:
+        # The operator may have copied a name with its port from the address bar. IPv6 addresses have several colons.
+        has_port = name.count(":") == 1
+        names.add(_host_name(name) if has_port else name)
+    if not is_loopback(listens_on):
+        names.update((socket.gethostname(), socket.getfqdn()))
+    return names
 
 
 def _is_address(name: str) -> bool:

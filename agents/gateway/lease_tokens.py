@@ -1,4 +1,7 @@
-"""Sign the leases of tasks, so that any gateway can verify a lease that a reconnecting client brings."""
+"""Sign the leases of tasks, so that any gateway can verify a lease that a reconnecting client brings.
+
+A lease is the right of one client to work on one task. ``token`` is always the name of the client's access token.
+"""
 
 from __future__ import annotations
 
@@ -70,8 +73,9 @@ class LeaseSigner:
             stored = await self._bus.find(filter_of(TaskAssigned, run=run, round=number, user=user))
         except MalformedSubjectError:
             return None
-        if stored is None or not isinstance(task := stored.event.data, TaskAssigned):
+        if stored is None or not isinstance(stored.event.data, TaskAssigned):
             return None
+        task = stored.event.data
         return LeaseRecord(
             task=task, client=client, token=token, sequence=stored.sequence, attempt=int(attempt), seal=signature
         )
@@ -81,4 +85,5 @@ def _secret_of(settings: BusSettings) -> bytes:
     """Derive the secret from the broker login. At a broker without logins, anyone can sign leases."""
     credentials = settings.creds.read_bytes() if settings.creds is not None else b""
     login = settings.password or settings.token
-    return hashlib.sha256(b"leases" + (login.get_secret_value().encode() if login else b"") + credentials).digest()
+    secret = login.get_secret_value().encode() if login else b""
+    return hashlib.sha256(b"leases" + secret + credentials).digest()

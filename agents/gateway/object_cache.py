@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from collections import OrderedDict
 from collections.abc import Iterable
+from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from fedbus.bus.errors import FedbusError, ObjectTimeoutError
@@ -22,6 +23,11 @@ MAX_BYTES = 16 << 20
 """Size of the whole cache in bytes, which is enough for the small objects of several rounds."""
 
 
+class _Entry(NamedTuple):
+    ref: Ref
+    data: bytes
+
+
 class ObjectCache:
     """The most recently used objects, up to ``MAX_BYTES``.
 
@@ -30,7 +36,7 @@ class ObjectCache:
 
     def __init__(self, objects: ObjectStore) -> None:
         self._objects = objects
-        self._cached: OrderedDict[str, tuple[Ref, bytes]] = OrderedDict()
+        self._cached: OrderedDict[str, _Entry] = OrderedDict()
         self._bytes = 0
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """Locks by digest, so that simultaneous requests read an object once."""
@@ -42,14 +48,15 @@ class ObjectCache:
             if ref.sha256 not in self._cached:
                 self._add(ref, await self._objects.get(ref))
             self._cached.move_to_end(ref.sha256)
-            return self._cached[ref.sha256][1]
+            return self._cached[ref.sha256].data
 
     async def prefetch(self, refs: Iterable[Ref]) -> None:
-        """Load the objects that have at most ``SHORT_BYTES`` bytes (512 KiB) and are not at an edge site.
+        """Load the objects that have at most ``SHORT_BYTES`` bytes (512 KiB), unless only an edge stores them.
 
         Errors are ignored here, and raised by a later ``get``.
         """
-        small = {ref.sha256: ref for ref in refs if ref.size <= SHORT_BYTES and not ref.edge}
+        at_broker = [ref for ref in refs if not ref.edge]
+        small = {ref.sha256: ref for ref in at_broker if ref.size <= SHORT_BYTES}
         missing = [ref for sha256, ref in small.items() if sha256 not in self._cached]
         if not missing:
             return
@@ -61,12 +68,12 @@ class ObjectCache:
     def find(self, sha256: str) -> Ref | None:
         """Return the reference of a cached object."""
         cached = self._cached.get(sha256)
-        return cached[0] if cached is not None else None
+        return cached.ref if cached is not None else None
 
     def peek(self, ref: Ref) -> bytes | None:
         """Return the object's bytes if they are cached."""
         cached = self._cached.get(ref.sha256)
-        return cached[1] if cached is not None else None
+        return cached.data if cached is not None else None
 
     def clear(self) -> None:
         """Drop all objects."""
@@ -74,7 +81,8 @@ class ObjectCache:
         self._bytes = 0
 
     def _add(self, ref: Ref, data: bytes) -> None:
-        self._cached[ref.sha256] = ref, data
+        self._cached[ref.sha256] = _Entry(ref, data)
         self._bytes += len(data)
         while self._bytes > MAX_BYTES:
-            self._bytes -= len(self._cached.popitem(last=False)[1][1])
+            _, oldest = self._cached.popitem(last=False)
+            self._bytes -= len(oldest.data)

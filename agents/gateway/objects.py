@@ -1,8 +1,7 @@
-"""``GET /objects/<sha256>``: objects of the object store over HTTP, with range requests."""
+"""``GET /objects/<sha256>``: serve the immutable files of the broker's object store, with range requests."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import logging
 import re
@@ -15,12 +14,11 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.access import GRANT, refusal
-from fedbus.agents.gateway.core_driver import LAG_S, CoreDriver
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
-from fedbus.agents.gateway.run_objects import ObjectsByRun
+from fedbus.agents.gateway.object_visibility import ObjectVisibility
 from fedbus.agents.gateway.site_presence import SitePresence
 from fedbus.bus.errors import FedbusError, ObjectMissingError
-from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
 
 log = logging.getLogger(__name__)
@@ -49,12 +47,16 @@ def parse_range(header: str | None, size: int) -> tuple[int, int] | None:
     if match is None or match.group(0) == "bytes=-":
         return None
     first, last = match.groups()
+    end = size
     if not first:
-        start, end = max(0, size - int(last)), size
+        # ``bytes=-N`` asks for the last N bytes.
+        start = max(0, size - int(last))
     else:
-        start, end = int(first), min(size, int(last) + 1 if last else size)
-        if last and int(last) < start:
-            return None
+        start = int(first)
+        if last:
+            if int(last) < start:
+                return None
+            end = min(size, int(last) + 1)
     if start >= end:
         raise UnsatisfiableRangeError
     return start, end
@@ -63,9 +65,7 @@ def parse_range(header: str | None, size: int) -> tuple[int, int] | None:
 class ObjectPaths:
     """The endpoint ``GET /objects/<sha256>``.
 
-    Objects that clients may not read, such as held-out examples, get the same response as missing objects. For a token
-    for one run or of a site, these are also all objects that ``ObjectsByRun`` does not list. A researcher
-    gets the listed objects of their own runs, and the summaries of the sites.
+    Objects that ``ObjectVisibility`` hides from a token get the same response as missing objects.
     """
 
     def __init__(self, driver: CoreDriver, presence: SitePresence) -> None:
@@ -75,7 +75,7 @@ class ObjectPaths:
         self._location = driver.location
         self._refs: OrderedDict[str, Ref] = OrderedDict()
         self._cache = driver.object_cache
-        self._of_runs = ObjectsByRun(driver.bus)
+        self._visibility = ObjectVisibility(driver, presence)
         self.served_bytes = 0
 
     async def __call__(self, request: Request) -> Response:
@@ -87,7 +87,7 @@ class ObjectPaths:
             return _missing()
         grant: Grant = request.scope[GRANT]
         try:
-            if await self._is_hidden(sha256, grant):
+            if await self._visibility.is_hidden(sha256, grant):
                 return _missing()
         except (TimeoutError, FedbusError):
             return _not_ready()
@@ -95,7 +95,8 @@ class ObjectPaths:
             ref = await self._find(sha256)
             if ref is None:
                 return _missing()
-            if ref.media_type != DOCUMENT and not (grant.allows("work") or grant.researcher):
+            may_read = ref.media_type == DOCUMENT or grant.allows("work") or grant.researcher
+            if not may_read:
                 message = f"this token has the role {grant.role}, but train is required"
                 return refusal(AccessRefusedError("role", message))
             await self._record(grant, sha256)
@@ -114,62 +115,18 @@ class ObjectPaths:
         self._cache.clear()
 
     async def _record(self, grant: Grant, sha256: str) -> None:
+        """Write the download to the audit trail, if the object contains data of a site."""
         senders = [site for site, summary in self._presence.summaries.items() if summary.sha256 == sha256]
         await self._driver.access_log.read(grant, [SiteData(site, None, "summary") for site in senders])
         await self._driver.access_log.read_object(grant, sha256)
 
-    async def _is_for_researcher(self, sha256: str, researcher: str) -> bool:
-        for site in self._presence.states():
-            is_offered = site.state != "revoked" and site.withheld != "declined"
-            if is_offered and site.summary and site.summary.sha256 == sha256:
-                return True
-        await self._driver.wait_for_recall()
-        async with asyncio.timeout(LAG_S):
-            for run in reversed(self._driver.runs.of_researcher(researcher)):
-                if await self._of_runs.shares(run, sha256):
-                    return True
-        return False
-
-    async def _is_hidden(self, sha256: str, grant: Grant) -> bool:
-        if grant.researcher is not None and not await self._is_for_researcher(sha256, grant.researcher):
-            return True
-        if grant.site is not None and not await self._is_of_site(sha256, grant.site):
-            return True
-        if grant.run is not None:
-            async with asyncio.timeout(LAG_S):
-                if not await self._of_runs.has(grant.run, sha256):
-                    return True
-        if self._driver.runs.is_secret(sha256) is None:
-            # No open run needs the object. Whether it is secret depends on finished runs.
-            await self._driver.wait_for_recall()
-        return bool(self._driver.runs.is_secret(sha256)) or await self._is_secret_sum(sha256, grant)
-
-    async def _is_secret_sum(self, sha256: str, grant: Grant) -> bool:
-        """Return whether the object has class sums, which only administrators may read."""
-        gets_only_listed = grant.run or grant.site or grant.researcher
-        if gets_only_listed or grant.allows("admin"):
-            return False
-        sums = self._driver.runs.secret_sums
-        for run in list(sums.open_runs):
-            # An event feed can name an object before this gateway has read the event.
-            if newest := await self._bus.newest(events_of(run)):
-                await self._driver.reached(newest.sequence)
-        return sha256 in sums
-
-    async def _is_of_site(self, sha256: str, site: str) -> bool:
-        await self._driver.wait_for_recall()
-        async with asyncio.timeout(LAG_S):
-            for run in self._driver.runs.of_sites[site][::-1]:
-                if await self._of_runs.has(run, sha256, site):
-                    return True
-        return False
-
     async def _find(self, sha256: str) -> Ref | None:
-        # An edge site keeps its users' examples in local files.
+        # An edge keeps its users' examples in local files.
         if (local := self._location.find(sha256)) is not None:
             return local
         ref = self._refs.get(sha256) or self._cache.find(sha256)
-        ref = ref or await self._bus.objects.info(f"sha256-{sha256}")
+        if ref is None:
+            ref = await self._bus.objects.info(f"sha256-{sha256}")
         if ref is not None:
             self._refs[sha256] = ref
             while len(self._refs) > _MAX_REFS:
@@ -201,7 +158,8 @@ class ObjectPaths:
             data = (await self._cache.get(ref))[start:end]
             self.served_bytes += len(data)
             return Response(data, status, headers, ref.media_type)
-        chunks = (self._location if ref.edge else self._bus.objects).stream(ref, start=start, end=end)
+        store = self._location if ref.edge else self._bus.objects
+        chunks = store.stream(ref, start=start, end=end)
         # Read the first chunk before the status is sent, so that a missing object is a 404 and not a broken response.
         first = await anext(chunks, b"")
         return StreamingResponse(self._stream(first, chunks), status, headers, ref.media_type)

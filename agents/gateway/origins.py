@@ -50,10 +50,14 @@ def as_origin(text: str) -> str:
         raise ValueError(f"{text!r} is a pattern; list each origin, or write * alone for all")
     with contextlib.suppress(ValueError):
         address = urlsplit(text if "://" in text else f"//{text}")
-        host = _ascii_host(address.hostname or "")
-        scheme = address.scheme or ("http" if is_loopback(address.hostname or "") else "https")
+        hostname = address.hostname or ""
+        host = _ascii_host(hostname)
+        scheme = address.scheme
+        if not scheme:
+            scheme = "http" if is_loopback(hostname) else "https"
         # A host named like a scheme comes from a typo in `://`.
-        if scheme not in _NO_PAGES and address.username is None and host not in _DEFAULT_PORTS:
+        is_typo = host in _DEFAULT_PORTS
+        if scheme not in _NO_PAGES and address.username is None and not is_typo:
             port = "" if address.port in (None, _DEFAULT_PORTS.get(scheme)) else f":{address.port}"
             return f"{scheme}://{host}{port}"
     raise _no_page(text)
@@ -63,7 +67,7 @@ def page_origin(text: str) -> str:
     """Return the origin that a token names for a page's address. Unlike ``as_origin``, refuse what is probably a typo.
 
     Raises:
-        ValueError: the text is not the address of one site with http or https.
+        ValueError: the text is not the address of one website with http or https.
     """
     text = text.strip()
     if text == OPAQUE_ORIGIN or text.startswith(("file:", "/", ".")):
@@ -81,7 +85,9 @@ def page_origin(text: str) -> str:
 
 
 def _is_pattern(text: str) -> bool:
-    return EVERY_ORIGIN in text.split("://", 1)[-1].partition("/")[0]
+    without_scheme = text.split("://", 1)[-1]
+    host = without_scheme.partition("/")[0]
+    return EVERY_ORIGIN in host
 
 
 def _no_page(text: str) -> ValueError:
@@ -94,7 +100,9 @@ def _ascii_host(host: str) -> str:
         return f"[{ipaddress.IPv6Address(host)}]"
     encoded = host.encode("idna")
     name = encoded.decode()
-    # Unlike browsers, Python replaces a few letters such as ß, which gives the name of another site.
-    if not _NAME.fullmatch(name) or (name != host and encoded.decode("idna") != host):
+    if not _NAME.fullmatch(name):
+        raise ValueError(host)
+    # Unlike browsers, Python replaces a few letters such as ß, which gives the name of another website.
+    if name != host and encoded.decode("idna") != host:
         raise ValueError(host)
     return name

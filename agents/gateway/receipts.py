@@ -1,5 +1,8 @@
 """``GET /runs/<run>/receipts/<round>``: the updates in a round's model, so that a page sends only the lost ones again.
 
+In a run with visitors, each visitor of a website sends an update for one *place* of a round. The receipt contains the
+digest of the update that has counted for each place. It is final once the round has a model or has failed.
+
 The answer follows from the stream alone. So all gateways give the same one, also after a restart. It has nothing that
 the run's events do not show to the same token.
 """
@@ -47,11 +50,14 @@ class ReceiptPath:
 
     async def get(self, request: Request) -> Response:
         """Serve one request."""
-        run, number = request.path_params["run"], request.path_params["round"]
+        run = request.path_params["run"]
+        number = request.path_params["round"]
         started = await self._driver.documents.start_of(run) if NAME_PATTERN.fullmatch(run) else None
         if started is None or started.config.visitors is None:
             return PlainTextResponse("there is no such run with visitors [run_unknown]\n", 404)
-        receipt = self._kept.get((run, number)) or await self._find(started, number)
+        receipt = self._kept.get((run, number))
+        if receipt is None:
+            receipt = await self._find(started, number)
         return JSONResponse(receipt.model_dump(mode="json"))
 
     async def _find(self, started: RunStarted, number: int) -> Receipt:
@@ -59,11 +65,15 @@ class ReceiptPath:
             return Receipt(is_final=False, counted={})
         key = started.run, number
         async with self._reading:
-            receipt = self._kept.get(key) or await self._read(started, number)
+            # Another request may have read the round while this one waited for the lock.
+            receipt = self._kept.get(key)
+            if receipt is None:
+                receipt = await self._read(started, number)
             if receipt.is_final:
                 self._kept[key] = receipt
             if len(self._kept) > MAX_KEPT:
-                del self._kept[next(iter(self._kept))]
+                oldest = next(iter(self._kept))
+                del self._kept[oldest]
         return receipt
 
     async def _has_ended(self, run: str, number: int) -> bool:
@@ -74,7 +84,7 @@ class ReceiptPath:
 
     async def _read(self, started: RunStarted, number: int) -> Receipt:
         state = round_state(started, number)
-        subjects = [filter_of(each, run=started.run, round=str(number)) for each in _EVENTS]
+        subjects = [filter_of(event_type, run=started.run, round=str(number)) for event_type in _EVENTS]
         async for stored in stored_events(self._driver.bus, subjects):
             state.fold(stored)
         if state.published is None:

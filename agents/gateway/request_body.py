@@ -1,4 +1,7 @@
-"""Read the body of a request in a way that other web sites cannot imitate, and answer an invalid one."""
+"""Check the bodies of POST requests for the gateway's handlers: their content type, their size and their JSON.
+
+A handler lets the errors rise, and ``reporting_errors`` turns them into responses.
+"""
 
 from __future__ import annotations
 
@@ -48,13 +51,14 @@ async def read_body(request: Request, model: type[T], limit: int = MAX_BODY) -> 
 async def read_bytes(request: Request, content_type: str, limit: int) -> bytes:
     """Return the body of a request, of at most ``limit`` bytes.
 
-    The content type protects from scripts of other sites. They can send forms and plain text. For any other type, the
+    The content type protects from scripts of other origins. They can send forms and plain text. For any other type, the
     browser first asks the gateway for permission (CORS), which it never gives.
 
     Raises:
         InvalidRequestError: the request has another content type, or none, or its body is too large.
     """
-    if request.headers.get("content-type", "").partition(";")[0].strip() != content_type:
+    sent_type = request.headers.get("content-type", "").partition(";")[0].strip()
+    if sent_type != content_type:
         raise InvalidRequestError(f"the request needs the header Content-Type: {content_type}")
     body = bytearray()
     async for part in request.stream():
@@ -79,6 +83,7 @@ def reporting_errors(
             return await handler(request)
         except FedbusError as error:
             text = spell(f"{error.message} ({error.hint})" if error.hint else error.message)
-            return PlainTextResponse(f"{text} [{error.code}]\n", 404 if isinstance(error, not_found) else 400)
+            status = 404 if isinstance(error, not_found) else 400
+            return PlainTextResponse(f"{text} [{error.code}]\n", status)
 
     return handled

@@ -1,4 +1,8 @@
-"""Find out how much of a message a site or helper can read (``client_protocol.vocabulary``)."""
+"""Adapt responses to sites and helpers that run an earlier version of fedbus.
+
+They are upgraded separately from the gateway, and state the *revision* of their messages as ``?revision=``. Those of
+the first revision state none, and reject unknown fields. ``client_protocol.vocabulary`` removes what they do not know.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
-"""Read the dataset and the manifest that a ``run.started`` names, and the events of runs that finished earlier.
+"""Look up facts about runs at the broker, for the gateway's core, which does no I/O, and for its HTTP paths.
 
-The manifest lists the files that clients need to train the run's model.
+A run's first event, ``run.started``, refers to two documents. The dataset lists the users and the held-out examples,
+and the manifest the files that clients need to train the model. The gateway follows only the events of open runs, so
+``recall`` reads the runs that had finished before its start.
 """
 
 from __future__ import annotations
@@ -82,9 +84,12 @@ class RunDocuments:
         async for stored in run_boundaries(self._bus, types=RECALLED_EVENTS):
             if stored.sequence > runs.after:
                 break
-            if isinstance(data := stored.event.data, RunStarted):
-                if data.dataset.sha256 not in datasets and (dataset := await self._dataset(data)) is not None:
-                    datasets[data.dataset.sha256] = dataset.model_copy(update={"users": ()})
+            data = stored.event.data
+            if isinstance(data, RunStarted):
+                if data.dataset.sha256 not in datasets:
+                    dataset = await self._dataset(data)
+                    if dataset is not None:
+                        datasets[data.dataset.sha256] = dataset.model_copy(update={"users": ()})
                 runs.recall(stored, datasets.get(data.dataset.sha256))
                 if data.config.visitors:
                     with_visitors.append(data.run)
@@ -99,10 +104,12 @@ class RunDocuments:
 
     async def _recall_choice(self, runs: Runs, run: str) -> None:
         """Read which model the pages of a run get, because the list shows its score."""
-        subjects = [events_of_type(each.TYPE, run) for each in (RunStarted, *CHOICE_EVENTS)]
+        subjects = [events_of_type(event_type.TYPE, run) for event_type in (RunStarted, *CHOICE_EVENTS)]
         runs.replace_summary(run, [stored async for stored in stored_events(self._bus, subjects)])
 
     async def _recall_sums(self, sums: SecretSums) -> None:
+        """Read which objects contain class sums, because the gateway has to hide those."""
         for run in list(sums.open_runs):
-            async for stored in stored_events(self._bus, [events_of_type(each.TYPE, run) for each in SUM_EVENTS]):
+            subjects = [events_of_type(event_type.TYPE, run) for event_type in SUM_EVENTS]
+            async for stored in stored_events(self._bus, subjects):
                 sums.fold(stored.event.data)

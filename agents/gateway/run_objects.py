@@ -2,7 +2,7 @@
 
 Objects are named by their content, and several runs can share one. So an object belongs to a run if an event of the run
 names it. The events are read from the stream on demand, which works alike for open and finished runs, and after a
-restart.
+restart. A user's *state* is what a run keeps for that user between two tasks, such as a personal model.
 """
 
 from __future__ import annotations
@@ -44,7 +44,11 @@ class _Index:
     reading: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def has(self, sha256: str, site: str | None) -> bool:
-        return sha256 in self.digests or sha256 in ([self.states.get(site)] if site else self.states.values())
+        if sha256 in self.digests:
+            return True
+        if site:
+            return sha256 == self.states.get(site)
+        return sha256 in self.states.values()
 
 
 class ObjectsByRun:
@@ -77,6 +81,7 @@ class ObjectsByRun:
         wanted = index.through + 1 if newest is None else newest.sequence
         if wanted > index.through:
             async with index.reading:
+                # Another request may have read the events while this one waited for the lock.
                 if wanted > index.through:
                     await self._read(run, index)
         return index.has(sha256, site)
@@ -97,6 +102,7 @@ class ObjectsByRun:
                 index.through = stored.sequence
 
     async def _shared_by(self, data: Payload, index: _Index) -> list[Ref | None]:
+        """Return the objects of an event that all participants of its run may download."""
         match data:
             case RunStarted():
                 # The dataset is secret if it refers to held-out examples.

@@ -1,4 +1,4 @@
-"""``GET /runs/<run>/preview``: what a page shows before it loads a run's model.
+"""``GET /runs/<run>/preview``: what ``<fedbus-client>`` shows on a website before it loads a run's model.
 
 The manifest has the same facts, but it can be larger than everything else that an unused page loads.
 """

@@ -1,6 +1,8 @@
 """Refuse the requests of a second process with a site's token, while the first one is alive.
 
-An open connection does not prove that, because a machine can lose its power. So the newcomer's request waits until the
+The process that uses a token is the *holder* of that token's *seat*. It names itself with a random ID in each request.
+
+An open connection is no sign of life, because a machine can lose its power. So the newcomer's request waits until the
 first process gives a sign of life, or until its silence has freed the seat.
 """
 
@@ -25,6 +27,7 @@ IN_FLIGHT_S = 2.0
 WAIT_S = 30.0
 """Seconds after which an undecided request has to be repeated. A site waits 45 seconds for an answer."""
 POLL_S = 0.1
+"""Seconds between two looks at the seat while a request waits."""
 log = logging.getLogger(__name__)
 
 
@@ -34,7 +37,10 @@ def for_first_process(driver: CoreDriver, handler: Handler) -> Handler:
     async def handled(request: Request) -> Response:
         grant: Grant = request.scope[GRANT]
         arrival = time.monotonic()
-        while (holder := driver.seats.holder(grant, time.monotonic())) and not _is_of(holder, request):
+        while True:
+            holder = driver.seats.holder(grant, time.monotonic())
+            if holder is None or _is_of(holder, request):
+                break
             if holder.heard_at > arrival + IN_FLIGHT_S:
                 return await _refuse(driver, request)
             if time.monotonic() > arrival + WAIT_S:
@@ -43,7 +49,8 @@ def for_first_process(driver: CoreDriver, handler: Handler) -> Handler:
         # The token may have ended during the wait, which also frees its seat.
         if grant.end_reason:
             return PlainTextResponse(f"{grant.end_reason} [token]\n", 401)
-        if grant.site and (process := process_of(request.scope)):
+        process = process_of(request.scope)
+        if grant.site and process:
             now = time.monotonic()
             driver.seats.keep(grant.token, Holder(process, now), now)
         return await handler(request)
@@ -52,15 +59,17 @@ def for_first_process(driver: CoreDriver, handler: Handler) -> Handler:
 
 
 def _is_of(holder: Holder, request: Request) -> bool:
+    """Return whether a request comes from the process that has the seat."""
     if process := process_of(request.scope):
         return process == holder.process
-    # A site of revision 1 has no ID. But only a new process asks for its runs without knowing any list.
+    # A site of an early version sends no ID. But only a new process asks for its runs without knowing any list.
     is_new = request.method == "GET" and "known" not in request.query_params
     return not holder.process and not is_new
 
 
 async def _refuse(driver: CoreDriver, request: Request) -> Response:
-    grant, address = request.scope[GRANT], address_of(request.scope)
+    grant = request.scope[GRANT]
+    address = address_of(request.scope)
     log.warning("refused a second process with the token of %s, at %s", grant.site, escaped(address))
     await driver.access_log.refused(grant, grant.site, address)
     return PlainTextResponse(f"another process is connected as {grant.site} [site_taken]\n", 403)

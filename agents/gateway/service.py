@@ -1,4 +1,4 @@
-"""Start and stop the gateway: its port, its web server and the driver of its core."""
+"""Run the gateway as a process: a web server on its port, in front of the ``CoreDriver`` that manages its clients."""
 
 from __future__ import annotations
 
@@ -53,10 +53,10 @@ async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing 
         PortTakenError: another program listens on the port.
         TlsFilesError: the certificate or its key is missing or invalid.
     """
-    stop, tls = asyncio.Event(), _tls(settings)
-    http, web_socket = limited_protocols(
-        ConnectionLimits(settings.request_s, settings.stall_s, settings.max_connections), tls
-    )
+    stop = asyncio.Event()
+    tls = _tls(settings)
+    limits = ConnectionLimits(settings.request_s, settings.stall_s, settings.max_connections)
+    http, web_socket = limited_protocols(limits, tls)
     hint = "set FEDBUS_GATEWAY_PORT to a free port, or to 0 to get one"
     with listening(settings.host, settings.port, scheme="https" if tls else "http", hint=hint) as listener:
         driver = CoreDriver(bus, settings)

@@ -128,4 +128,6 @@ class GatewaySettings(BaseSettings, Limits):
 
     def may_manage_runs(self, broker: BusSettings) -> bool:
         """Return whether the gateway can publish as the operator: it has the login, or the broker has no roles."""
-        return self.operator_password is not None or (broker.user in (None, OPERATOR) and broker.creds is None)
+        if self.operator_password is not None:
+            return True
+        return broker.user in (None, OPERATOR) and broker.creds is None

@@ -1,4 +1,7 @@
-"""``GET /runs/<run>/model``: the references with which a page loads a run's model."""
+"""``GET /runs/<run>/model``: the references with which a page on another website loads a run's model.
+
+``ModelInUse`` follows from the run's events which round's model that is.
+"""
 
 from __future__ import annotations
 
@@ -27,20 +30,29 @@ class ModelPath:
         run = request.path_params["run"]
         if not self._driver.core.is_caught_up:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
-        followed = self._driver.runs.models.get(run)
-        model = followed.described(is_open=True) if followed else self._finished.get(run) or await self._read(run)
+        model = await self._model_of(run)
         if model is None:
             return PlainTextResponse("there is no such run [run_unknown]\n", 404)
         return JSONResponse(model.model_dump(mode="json"))
 
+    async def _model_of(self, run: str) -> SharedModel | None:
+        if followed := self._driver.runs.models.get(run):
+            return followed.described(is_open=True)
+        if run in self._finished:
+            return self._finished[run]
+        return await self._read(run)
+
     async def _read(self, run: str) -> SharedModel | None:
         """Read a run that is finished, or too new for this gateway."""
         bus = self._driver.bus
-        start = await bus.find(events_of_type(RunStarted.TYPE, run)) if NAME_PATTERN.fullmatch(run) else None
+        if not NAME_PATTERN.fullmatch(run):
+            return None
+        start = await bus.find(events_of_type(RunStarted.TYPE, run))
         if start is None or not isinstance(start.event.data, RunStarted):
             return None
         model = ModelInUse(start.event.data)
-        async for stored in stored_events(bus, [events_of_type(each.TYPE, run) for each in CHOICE_EVENTS]):
+        subjects = [events_of_type(event_type.TYPE, run) for event_type in CHOICE_EVENTS]
+        async for stored in stored_events(bus, subjects):
             model.fold(stored.event.data)
             if isinstance(stored.event.data, RunFinished):
                 self._finished[run] = model.described(is_open=False)

@@ -1,4 +1,9 @@
-"""Know which sites are connected to any gateway, and excuse absent ones by the rules of ``client_protocol.absence``."""
+"""Track which sites are connected to any gateway, so that runs can go on without absent ones.
+
+A site is an institution that trains on its own data. Each gateway regularly broadcasts which sites it sees. If a run
+waits for a site that none has seen for long enough, a gateway publishes an *excuse*: an event that answers in the
+site's place. ``client_protocol.absence`` decides when that is allowed.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +13,7 @@ import logging
 import time
 from collections import Counter
 from datetime import UTC, datetime
+from typing import Literal
 
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
 from fedbus.agents.core.schemas.real_users import MAX_SITES, Problem, SiteState, SiteStatus
@@ -30,16 +36,22 @@ class SitePresence:
     """
 
     def __init__(self, driver: CoreDriver) -> None:
-        self._driver, self._bus = driver, driver.bus
+        self._driver = driver
+        self._bus = driver.bus
         self.summaries: dict[str, Ref] = {}
         self.statuses: dict[str, SiteStatus] = {}
         self._seen_at: dict[str, float] = {}
-        self._heard_at = self._listening_since = time.monotonic()
+        """When a gateway last reported each site as connected. All times are those of ``time.monotonic``."""
+        self._heard_at = time.monotonic()
+        """When the latest report of any gateway arrived, including this one."""
+        self._listening_since = self._heard_at
+        """Since when reports have arrived without a gap."""
 
     def states(self) -> list[SiteState]:
         """Return all invited sites."""
         recent = time.monotonic() - RECENT_S
-        return self._states(self._here() | {site for site, at in self._seen_at.items() if at > recent})
+        reported = {site for site, seen_at in self._seen_at.items() if seen_at > recent}
+        return self._states(self._here() | reported)
 
     def status_of(self, site: str) -> SiteStatus:
         """Return the newest status of a site. One that has sent none withholds nothing."""
@@ -52,7 +64,7 @@ class SitePresence:
         return [
             SiteState(
                 site=site,
-                state="revoked" if not is_valid else "connected" if site in connected else "away",
+                state=_state_name(is_valid=is_valid, is_connected=site in connected),
                 expired=site in expired,
                 summary=self.summaries.get(site),
                 withheld=self.status_of(site).withheld,
@@ -64,10 +76,12 @@ class SitePresence:
         ]
 
     def _invited(self) -> dict[str, bool]:
+        """Return for each invited site whether it still has a valid token."""
         return self._driver.access.table.sites(datetime.now(UTC))
 
     def _here(self) -> set[str]:
-        return {each.site for _, each in self._driver.core.clients if each.site}
+        """Return the sites that are connected to this gateway."""
+        return {client.site for _, client in self._driver.core.clients if client.site}
 
     async def serve(self) -> None:
         """Exchange reports with the other gateways, and publish excuses, until cancelled."""
@@ -84,7 +98,7 @@ class SitePresence:
 
     async def _report(self) -> None:
         while True:
-            valid = [each for each in self._states(self._here()) if each.state != "revoked"]
+            valid = [state for state in self._states(self._here()) if state.state != "revoked"]
             seats = self._driver.seats.report(time.monotonic())
             await self._bus.publish_live(SitesSeen(sites=tuple(valid[:MAX_SITES]), seats=seats))
             await asyncio.sleep(SITES_EVERY_S)
@@ -92,29 +106,36 @@ class SitePresence:
     async def _listen(self) -> None:
         async with self._bus.subscribe_live(SitesSeen) as reports:
             async for report in reports:
-                now, here = time.monotonic(), self._here()
+                now = time.monotonic()
+                here = self._here()
                 if now - self._heard_at > RECENT_S:
                     # The broker was away, and that time does not count against the sites.
                     self._listening_since = now
                 self._heard_at = now
                 self._driver.seats.hear(report.seats, now)
-                for each in report.sites:
-                    if each.state == "connected":
-                        self._seen_at[each.site] = now
-                        if each.site not in here:
-                            self.statuses[each.site] = each.status
-                        if each.summary and each.site not in here:
-                            self.summaries[each.site] = each.summary
+                for state in report.sites:
+                    if state.state != "connected":
+                        continue
+                    self._seen_at[state.site] = now
+                    # A site that is connected here sends its status and summary directly.
+                    if state.site not in here:
+                        self.statuses[state.site] = state.status
+                        if state.summary:
+                            self.summaries[state.site] = state.summary
 
     def _why_absent(self, site: str, deadline_s: float) -> Problem | None:
         if self._invited().get(site) is False:
             return "revoked"
-        away_s = self._heard_at - max(self._listening_since, self._seen_at.get(site, 0.0))
-        return "away" if away_s >= max(deadline_s, RECENT_S) and site not in self._here() else None
+        away_since = max(self._listening_since, self._seen_at.get(site, 0.0))
+        is_overdue = self._heard_at - away_since >= max(deadline_s, RECENT_S)
+        if is_overdue and site not in self._here():
+            return "away"
+        return None
 
     async def _excuse(self) -> None:
         runs = self._driver.runs.attendance.values()
-        for event in [each for run in runs for each in run.excuses(self._why_absent, time.monotonic())]:
+        excuses = [excuse for run in runs for excuse in run.excuses(self._why_absent, time.monotonic())]
+        for event in excuses:
             try:
                 # After a conflict, the site's own answer counts, or the excuse of another gateway.
                 with contextlib.suppress(ConflictingEventError):
@@ -122,3 +143,9 @@ class SitePresence:
             except FedbusError as error:
                 log.warning("cannot go on without %s: %s", event.user, error.message, extra={"run": event.run})
                 return
+
+
+def _state_name(*, is_valid: bool, is_connected: bool) -> Literal["revoked", "connected", "away"]:
+    if not is_valid:
+        return "revoked"
+    return "connected" if is_connected else "away"

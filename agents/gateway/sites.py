@@ -1,4 +1,7 @@
-"""The paths below ``/site``: a site finds its runs there, and sends its summary, its consent and its scores.
+"""The paths below ``/site``, through which a site, an institution with its own data, takes part in runs.
+
+A site lists its runs there. It sends a summary of its data, its consent to each run, and its scores of each model as
+sums over its examples. Its tasks and updates go through the WebSocket. In events, a site is a ``user``.
 
 The gateway takes the site's name from its token. The checks ask the broker, because another gateway may be ahead.
 """
@@ -29,7 +32,7 @@ from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES, SiteRuns, SiteStatus
 from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.helpers import error_response, when_changed
+from fedbus.agents.gateway.party_responses import error_response, when_changed
 from fedbus.agents.gateway.request_body import Handler, InvalidRequestError, read_body, read_bytes
 from fedbus.agents.gateway.revisions import has_first_revision
 from fedbus.agents.gateway.site_presence import SitePresence
@@ -38,6 +41,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject, filter_of
+from fedbus.bus.schemas.values import Ref
 
 MAX_POSTS = 2
 """Most messages of one site that the gateway reads at a time. This bounds the memory that a site can take."""
@@ -50,8 +54,12 @@ class SitePaths:
     """The endpoints. ``stop`` ends the requests that wait for a change."""
 
     def __init__(self, driver: CoreDriver, presence: SitePresence, stop: asyncio.Event) -> None:
-        self._driver, self._bus, self._presence, self._stop = driver, driver.bus, presence, stop
-        self._posts, self._summaries = Counter[str](), Counter[str]()
+        self._driver = driver
+        self._bus = driver.bus
+        self._presence = presence
+        self._stop = stop
+        self._posts = Counter[str]()
+        self._summaries = Counter[str]()
 
     def served(self, handler: Handler) -> Handler:
         """Wrap a handler so that it serves only sites, and reports errors with their code."""
@@ -63,26 +71,29 @@ class SitePaths:
             is_post = request.method == "POST"
             if is_post and self._posts[site] >= MAX_POSTS:
                 return PlainTextResponse(f"a site sends {MAX_POSTS} messages at a time\n", 429, {"Retry-After": "1"})
-            self._posts[site] += is_post
+            if is_post:
+                self._posts[site] += 1
             try:
                 return await handler(request)
             except FedbusError as error:
                 return error_response(error)
             finally:
-                self._posts[site] -= is_post
+                if is_post:
+                    self._posts[site] -= 1
 
         return handled
 
     async def states(self, _: Request) -> Response:
         """Return the invited sites, for the operator."""
-        return JSONResponse([each.model_dump(mode="json", exclude={"summary"}) for each in self._presence.states()])
+        return JSONResponse([state.model_dump(mode="json", exclude={"summary"}) for state in self._presence.states()])
 
     async def runs(self, request: Request) -> Response:
         """Return the open runs that name the site. Wait while the digest of the response is that of ``?known=``."""
         site = request.scope[GRANT].site
 
         def listed() -> SiteRuns:
-            summary, runs = self._presence.summaries.get(site), self._driver.runs.with_site(site)
+            summary = self._presence.summaries.get(site)
+            runs = self._driver.runs.with_site(site)
             digest = summary.sha256 if summary else None
             status = self._presence.status_of(site)
             return SiteRuns(site=site, runs=runs[:MAX_LISTED_RUNS], summary=digest, status=status, revision=REVISION)
@@ -91,9 +102,10 @@ class SitePaths:
 
     async def summary(self, request: Request) -> Response:
         """Store the summary of the site's data. ``fedbus site schema`` checks its content."""
-        site, content = request.scope[GRANT].site, await read_bytes(request, JSON_TYPE, MAX_SITE_BYTES)
-        known = self._presence.summaries.get(site)
-        if known is None or known.sha256 != hashlib.sha256(content).hexdigest():
+        site = request.scope[GRANT].site
+        content = await read_bytes(request, JSON_TYPE, MAX_SITE_BYTES)
+        previous = self._presence.summaries.get(site)
+        if previous is None or previous.sha256 != hashlib.sha256(content).hexdigest():
             if self._summaries[site] >= MAX_SUMMARIES:
                 raise InvalidRequestError(f"a site sends {MAX_SUMMARIES} summaries at most, until the gateway restarts")
             self._summaries[site] += 1
@@ -109,7 +121,8 @@ class SitePaths:
         """Publish a site's answer to a run. If its version cannot take part, tell both it and the coordinator."""
         joined = await read_body(request, UserJoined)
         started = await self._open_run(request, joined)
-        if not (started.config.has_class_sums and has_first_revision(request.scope)):
+        is_outdated = started.config.has_class_sums and has_first_revision(request.scope)
+        if not is_outdated:
             return await self._publish_answer(joined)
         response = await self._publish_answer(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
         if joined.problem is None:
@@ -119,30 +132,29 @@ class SitePaths:
 
     async def _publish_answer(self, joined: UserJoined) -> Response:
         """Publish ``user.joined`` with the next ``attempt``, unless the site's latest one says the same."""
-        if (latest := await self._newest(UserJoined, run=joined.run, user=joined.user)) is None:
+        latest = await self._newest(UserJoined, run=joined.run, user=joined.user)
+        if latest is None:
             attempt = 1
-        elif (
-            attempt := latest.attempt + (joined.model_copy(update={"attempt": latest.attempt}) != latest)
-        ) > MAX_JOINS:
+        else:
+            is_repeated = joined.model_copy(update={"attempt": latest.attempt}) == latest
+            attempt = latest.attempt if is_repeated else latest.attempt + 1
+        if attempt > MAX_JOINS:
             raise InvalidRequestError(f"a site changes its answer to a run at most {MAX_JOINS} times")
         return await self._publish(joined.model_copy(update={"attempt": attempt}))
 
     async def evaluation(self, request: Request) -> Response:
         """Store the sums of a published model, and publish ``user.evaluated``. A site must not skip a round."""
         message = await read_body(request, SiteEvaluation, MAX_SITE_BYTES)
-        event, sums = message.event, message.sums
+        event = message.event
+        sums = message.sums
         started = await self._open_run(request, event)
-        model, run, number = started.base_model, event.run, event.round
-        if number:
-            published = await self._newest(ModelPublished, run=run, round=str(number))
-            if not (published and await self._newest(UserEvaluated, run=run, round=str(number - 1), user=event.user)):
-                raise InvalidRequestError(f"round {number} has no model, or the site has skipped the one before")
-            model = published.model
+        model = await self._model_to_evaluate(started, event)
         if event.model != model.sha256:
-            raise InvalidRequestError(f"round {number} has another model")
+            raise InvalidRequestError(f"round {event.round} has another model")
         if sums is not None:
-            dataset = await self._driver.documents.dataset_of(run)
-            if not fits_classes(sums, scored_classes(started.config.kind, dataset.classes if dataset else ())):
+            dataset = await self._driver.documents.dataset_of(event.run)
+            classes = dataset.classes if dataset else ()
+            if not fits_classes(sums, scored_classes(started.config.kind, classes)):
                 raise InvalidRequestError("the sums have a class that the run lacks")
             content = sums.model_dump_json().encode()
             ref = reference_to(hashlib.sha256(content).hexdigest(), len(content), JSON_TYPE)
@@ -152,12 +164,27 @@ class SitePaths:
                 await self._bus.objects.put(content, media_type=JSON_TYPE)
         return await self._publish(event)
 
+    async def _model_to_evaluate(self, started: RunStarted, event: UserEvaluated) -> Ref:
+        """Return the model of the event's round. Raises InvalidRequestError if the site may not evaluate it yet."""
+        if event.round == 0:
+            return started.base_model
+        published = await self._newest(ModelPublished, run=event.run, round=str(event.round))
+        if published is not None:
+            previous = await self._newest(UserEvaluated, run=event.run, round=str(event.round - 1), user=event.user)
+            if previous is not None:
+                return published.model
+        raise InvalidRequestError(f"round {event.round} has no model, or the site has skipped the one before")
+
     async def _newest(self, kind: type[P], **tokens: str) -> P | None:
         stored = await self._bus.newest(filter_of(kind, **tokens))
-        return stored.event.data if stored and isinstance(stored.event.data, kind) else None
+        if stored and isinstance(stored.event.data, kind):
+            return stored.event.data
+        return None
 
     async def _open_run(self, request: Request, message: UserJoined | UserEvaluated) -> RunStarted:
-        if message.user != (site := request.scope[GRANT].site):
+        """Return the start of the message's run, if that run is open and includes the site that sent the message."""
+        site = request.scope[GRANT].site
+        if message.user != site:
             raise InvalidRequestError(f"this token belongs to the site {site}")
         started = await self._newest(RunStarted, run=message.run)
         if started is None or site not in started.config.sites:
@@ -167,4 +194,5 @@ class SitePaths:
         return started
 
     async def _publish(self, message: UserJoined | UserEvaluated) -> Response:
-        return PlainTextResponse("published\n", 201 if (await self._bus.publish(message)).created else 200)
+        published = await self._bus.publish(message)
+        return PlainTextResponse("published\n", 201 if published.created else 200)

@@ -57,7 +57,8 @@ class AddressQueue(Generic[T]):
         address, connections = max(self._by_address.items(), key=lambda item: len(item[1]))
         oldest, since = next(iter(connections.items()))
         has_more = len(connections) > 1 + newcomer_count
-        return oldest, address, 0.0 if has_more else max(0.0, since + min_hold_s - time.monotonic())
+        wait_s = 0.0 if has_more else max(0.0, since + min_hold_s - time.monotonic())
+        return oldest, address, wait_s
 
 
 class EvictionPool:
@@ -100,12 +101,15 @@ class EvictionPool:
         address = _address(newcomer)
         count = self._idle.count(address) + self._serving.count(address)
         for queue, min_hold_s in ((self._idle, MIN_HOLD_S), (self._serving, math.inf)):
-            match queue.next_to_evict(count, min_hold_s):
-                case (transport, _, 0.0):
-                    self.remove(transport)
-                    log.debug("closed a connection to accept a new one")
-                    transport.abort()
-                    return True
+            candidate = queue.next_to_evict(count, min_hold_s)
+            if candidate is None:
+                continue
+            transport, _, wait_s = candidate
+            if wait_s == 0:
+                self.remove(transport)
+                log.debug("closed a connection to accept a new one")
+                transport.abort()
+                return True
         return False
 
 

@@ -1,7 +1,8 @@
 """The spool: files with the bytes of chunked uploads, which survive a restart of the gateway.
 
 An upload can be too large for memory, and a temporary object in the broker would send its bytes there twice. The length
-of an upload's file is the offset at which the client resumes.
+of an upload's file is the offset at which the client resumes. Each upload belongs to a *lease*, the right of one client
+to work on one task.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ memory at any time."""
 _INLINE_BYTES = 1 << 16
 """Bytes of the largest chunk that is written without a thread. Handing it to one would take longer than the write."""
 _LEASE = re.compile(r"[^.]+\.\d+\.[^.]+\.\d+(\.[0-9a-f]+)?")
+"""The name of a lease: run, round, user, attempt and perhaps a signature."""
 
 
 class Spool:
@@ -78,7 +80,8 @@ class Spool:
         try:
             size = os.fstat(file.fileno()).st_size
             if size > upload.progress.size:
-                file.truncate(size := 0)
+                file.truncate(0)
+                size = 0
         except BaseException:
             file.close()
             raise
@@ -137,11 +140,13 @@ class Spool:
                 files = list(folder.iterdir())
                 # The folder's time changes when a file is added, a file's time when it grows.
                 newest = max(path.stat().st_mtime for path in (folder, *files))
-                if time.time() - newest > self._keep_s and all(SHA256_PATTERN.fullmatch(path.name) for path in files):
+                is_abandoned = time.time() - newest > self._keep_s
+                if is_abandoned and all(SHA256_PATTERN.fullmatch(path.name) for path in files):
                     shutil.rmtree(folder, ignore_errors=True)
 
 
 def _write(file: BinaryIO, offset: int, chunk: memoryview) -> None:
     file.seek(offset)
     while chunk:
-        chunk = chunk[file.write(chunk) :]
+        written = file.write(chunk)
+        chunk = chunk[written:]

@@ -60,8 +60,8 @@ class _LazyTls(SSLProtocol):
         """Start the handshake on a transport from which ``received`` was already read."""
         transport.set_protocol(self)
         self.connection_made(transport)
-        for at in range(0, len(received), self.max_size):
-            part = received[at : at + self.max_size]
+        for start in range(0, len(received), self.max_size):
+            part = received[start : start + self.max_size]
             self.get_buffer(len(part))[: len(part)] = part
             self.buffer_updated(len(part))
 
@@ -125,6 +125,8 @@ def limited_protocols(
             super().connection_lost(exc)
 
     class LimitedHttp(StallLimited, H11Protocol):
+        """Limits the time for a request to arrive. uvicorn's ``cycle`` is the latest request with its response."""
+
         def connection_made(self, transport: asyncio.BaseTransport) -> None:
             self._request_timer = AbortTimer(NO_REQUEST)
             self.app_state = self.app_state | {_TRANSPORT: transport}
@@ -193,11 +195,14 @@ def limited_protocols(
                 _LazyTls(self, tls).begin(self.raw_transport, data)
 
     class LimitedWebSocket(StallLimited, WebSocketsSansIOProtocol):
+        """Limits the frames of a WebSocket, and protects it from eviction while it is open."""
+
         def connection_made(self, transport: asyncio.BaseTransport) -> None:
             super().connection_made(transport)
             evictions.set_serving(self.raw_transport)
             self.close_timeout = _CLOSE_S
-            frame_limit, receive = FrameLimit(), self.conn.recv_frame
+            frame_limit = FrameLimit()
+            receive = self.conn.recv_frame
 
             def receive_counted(frame: Frame) -> None:
                 frame_limit.count(frame)
@@ -250,4 +255,5 @@ def limited_protocols(
             self.writable.set()
             super().connection_lost(exc)
 
-    return LimitedHttp if tls is None else LimitedHttps, LimitedWebSocket
+    http = LimitedHttp if tls is None else LimitedHttps
+    return http, LimitedWebSocket

@@ -1,4 +1,4 @@
-"""The WebSocket at ``/ws``: passes frames between a client and the gateway, and disconnects silent clients.
+"""The WebSocket at ``/ws``, which passes frames between a client and the gateway's ``CoreDriver``.
 
 A client's first message is ``hello``, which contains its token. If the gateway accepts it, the client is *welcomed*.
 """
@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 from weakref import WeakValueDictionary
 
+from starlette.status import WS_1008_POLICY_VIOLATION
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from fedbus.agents.core.client_protocol.connections import ClientSession
@@ -16,7 +17,8 @@ from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.messages import frames_of
 from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
 from fedbus.agents.gateway.access import address_of, process_of
-from fedbus.agents.gateway.core_driver import CoreDriver, Outbox
+from fedbus.agents.gateway.client_outbox import Outbox
+from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.cross_origin import OriginRule
 from fedbus.agents.gateway.revisions import has_first_revision
 from fedbus.agents.gateway.socket_eviction import MIN_HOLD_S, AddressQueue
@@ -52,11 +54,11 @@ class PendingHandshakes:
             while len(self._pending) >= self._limit:
                 candidate = self._pending.next_to_evict(self._pending.count(address), self._min_hold_s)
                 assert candidate is not None
-                evicted, its_address, wait_s = candidate
+                evicted, evicted_address, wait_s = candidate
                 if wait_s > 0:
                     await asyncio.sleep(wait_s)
                 else:
-                    self._pending.remove(evicted, its_address)
+                    self._pending.remove(evicted, evicted_address)
                     evicted.set()
         slot = asyncio.Event()
         self._pending.add(slot, address)
@@ -79,7 +81,7 @@ class ClientSocket:
         """Serve one connection until it ends."""
         address = address_of(socket.scope)
         if not self._origins.allows(socket.headers):
-            await socket.close(1008)
+            await socket.close(WS_1008_POLICY_VIOLATION)
             return
         evicted = await self._pending.enter(address)
         connection: ClientSession | None = None
@@ -129,18 +131,19 @@ class ClientSocket:
     async def _read(self, socket: WebSocket, connection: ClientSession, *, until_welcomed: bool = False) -> bool:
         """Process frames until the connection ends (False) or, if requested, until the client is welcomed (True)."""
         while not (until_welcomed and connection.welcomed):
+            # The handshake has one timeout for all its frames.
+            timeout_s = None if until_welcomed else self._driver.core.presence.timeout_s(connection)
             try:
-                async with asyncio.timeout(
-                    None if until_welcomed else self._driver.core.presence.timeout_s(connection)
-                ):
+                async with asyncio.timeout(timeout_s):
                     event = await socket.receive()
             except TimeoutError:
                 await self._close_silent(socket, connection)
                 return False
             if event["type"] == "websocket.disconnect":
                 return False
-            text = event.get("text")
-            frame = text if text is not None else event.get("bytes") or b""
+            frame = event.get("text")
+            if frame is None:
+                frame = event.get("bytes") or b""
             if wait_s := await self._driver.receive(connection, frame):
                 await asyncio.sleep(wait_s)
         return True
@@ -161,6 +164,7 @@ async def _write(socket: WebSocket, outbox: Outbox, connection: ClientSession) -
                 await socket.close(messages.code, messages.reason)
                 return
             several = connection.hello is not None and connection.hello.several
+            # Sites of early versions reject unknown fields, so they get messages without those.
             is_reduced = connection.site is not None and has_first_revision(socket.scope)
             for frame in frames_of(messages, several=several):
                 if isinstance(frame, bytes):

@@ -1,5 +1,8 @@
 """Store a helper's keys and answers, so that no crash or damage lets it answer twice for one round.
 
+In a protected run, clients mask their updates, and encrypt the seeds of the masks with the helper's *seal key*. The
+helper's *answer* for a round is the sum of these masks. The difference of two answers could reveal a single update.
+
 The folder has ``identity.key``, with which the helper signs, and a folder ``runs/RUN.ID`` for each open run:
 
 - ``key``: the run's private seal key together with its signed statement. It is written once.
@@ -33,7 +36,11 @@ from fedbus.bus.schemas.values import Frozen, Sha256
 
 MAX_STORED_RUNS = 256
 """Most runs whose keys a folder holds. The key of a run that never finishes stays until the owner deletes it."""
-IDENTITY, RUNS, KEY, JOURNAL, LATEST_FILE = "identity.key", "runs", "key", "journal", "latest"
+IDENTITY = "identity.key"
+RUNS = "runs"
+KEY = "key"
+JOURNAL = "journal"
+LATEST_FILE = "latest"
 
 
 class HelperLockedError(FedbusError):
@@ -90,12 +97,14 @@ class StoredRun:
         try:
             stored = _Key.model_validate_json((path / KEY).read_bytes())
             self.key = X25519PrivateKey.from_private_bytes(from_text(stored.private))
-            self.signed, self.statement = stored.signed, verified(stored.signed)
+            self.signed = stored.signed
+            self.statement = verified(stored.signed)
             with (path / LATEST_FILE).open("rb") as latest:
                 head = _Head.model_validate_json(latest.readline())
             # Later bytes belong to an interrupted answer, which was never sent.
             journal = (path / JOURNAL).read_bytes()[: head.size]
-            self._size, self._digest = len(journal), hashlib.sha256(public_key_of(self.key).encode() + journal)
+            self._size = len(journal)
+            self._digest = hashlib.sha256(public_key_of(self.key).encode() + journal)
             if self._digest.hexdigest() != head.sha256:
                 raise ValueError
             lines = map(JournalLine.model_validate_json, journal.splitlines())
@@ -123,7 +132,8 @@ class StoredRun:
         crash_point("helper.before_sync")
         self._size += len(text)
         self._digest.update(text)
-        _write(self._path / LATEST_FILE, _as_line(_Head(size=self._size, sha256=self._digest.hexdigest())), answer.sum)
+        head = _Head(size=self._size, sha256=self._digest.hexdigest())
+        _write(self._path / LATEST_FILE, _as_line(head), answer.sum)
         self.answers[answer.record.round] = line
         crash_point("helper.synced")
 
@@ -133,7 +143,7 @@ class StoredRun:
         Raises:
             HelperFolderError: they are damaged, or a later answer has replaced them.
         """
-        total = (self._path / LATEST_FILE).read_bytes().partition(b"\n")[2]
+        _, _, total = (self._path / LATEST_FILE).read_bytes().partition(b"\n")
         if hashlib.sha256(total).hexdigest() != self.answers[number].sum:
             raise HelperFolderError(f"{self._path} no longer has the sum with which round {number} was answered")
         return total
@@ -150,18 +160,22 @@ class HelperFolder:
     """
 
     def __init__(self, path: Path, name: str) -> None:
-        self.path, self.name, self.is_new = path, name, not (path / IDENTITY).exists()
-        if self.is_new and {entry.name for entry in path.glob("[!.]*")} - {RUNS, "lost+found"}:
+        self.path = path
+        self.name = name
+        self.is_new = not (path / IDENTITY).exists()
+        if self.is_new and _has_other_files(path):
             raise HelperFolderError(f"{path} has files that are not a helper's", hint="name a new or empty --folder")
         (path / RUNS).mkdir(parents=True, exist_ok=True)
         path.chmod(0o700)
         if self.is_new:
             with self.locked():
                 if not (path / IDENTITY).exists():
-                    _write(path / IDENTITY, to_text(Ed25519PrivateKey.generate().private_bytes_raw()).encode())
+                    identity = Ed25519PrivateKey.generate()
+                    _write(path / IDENTITY, to_text(identity.private_bytes_raw()).encode())
                     _sync(path.parent)
         try:
-            self._identity = Ed25519PrivateKey.from_private_bytes(from_text((path / IDENTITY).read_text().strip()))
+            private_bytes = from_text((path / IDENTITY).read_text().strip())
+            self._identity = Ed25519PrivateKey.from_private_bytes(private_bytes)
         except ValueError:
             raise HelperFolderError(
                 f"{path / IDENTITY} is damaged", hint="delete it to get a new key, which clients have to pin again"
@@ -194,7 +208,8 @@ class HelperFolder:
     def place_of(self, started: RunStarted, event_id: str) -> Path:
         """Return the folder of the run that the event with this id has started."""
         identity = "\n".join((self.name, started.run, started.config_digest, event_id))
-        return self.path / RUNS / f"{started.run}.{hashlib.sha256(identity.encode()).hexdigest()[:16]}"
+        digest = hashlib.sha256(identity.encode()).hexdigest()
+        return self.path / RUNS / f"{started.run}.{digest[:16]}"
 
     def load(self, place: Path) -> StoredRun | None:
         """Return a run's key and answers, or None if it has no key."""
@@ -218,9 +233,8 @@ class HelperFolder:
         _sync(place.parent)
         # The key comes last, so that a key without a journal is always a sign of damage.
         _write(place / JOURNAL)
-        _write(
-            place / LATEST_FILE, _as_line(_Head(size=0, sha256=hashlib.sha256(public_key_of(key).encode()).hexdigest()))
-        )
+        head = _Head(size=0, sha256=hashlib.sha256(public_key_of(key).encode()).hexdigest())
+        _write(place / LATEST_FILE, _as_line(head))
         _write(place / KEY, _as_line(_Key(private=to_text(key.private_bytes_raw()), signed=signed)))
         crash_point("helper.key_stored")
         return StoredRun(place)
@@ -239,6 +253,12 @@ class HelperFolder:
 def stored_runs(path: Path) -> dict[Path, str]:
     """Return the folders of the runs in a helper's folder, each with the name of its run."""
     return {place: place.stem for place in sorted((path / RUNS).glob("*.*"))}
+
+
+def _has_other_files(path: Path) -> bool:
+    """Return whether a folder without an identity is used for something else. A new volume has ``lost+found``."""
+    visible = {entry.name for entry in path.glob("[!.]*")}
+    return not visible <= {RUNS, "lost+found"}
 
 
 def _as_line(value: Frozen) -> bytes:

@@ -1,4 +1,8 @@
-"""Follow the events of one protected run, and carry out the helper's rules for it.
+"""Act as the helper of one protected run, in response to the run's events.
+
+Clients mask their updates, and encrypt the seed of each mask for the helper as a *seal*. When a round closes, the
+helper checks the seals, and *answers* with the sum of the masks. ``HelperRun`` decides all that, and this module does
+the I/O. The gateway's feed yields the stored events, then None once it has caught up, and then the new events.
 
 After a lost connection, the helper reads its folder and the run's events again from the start, as after a crash. So
 there is only one way to recover, and it never depends on what was in memory.
@@ -60,22 +64,25 @@ async def follow_run(gateway: Gateway, folder: HelperFolder, run: str, noise_sou
     """
     async with contextlib.aclosing(gateway.events(run)) as feed:
         try:
-            first = await anext(feed)
+            item = await anext(feed)
         except RequestRefusedError as error:
             if error.status == HTTPStatus.NOT_FOUND:
                 return
             raise
-        followed: _FollowedRun | None = None
-        while followed is None and first is not None:
-            # Events before the run's start have no effect.
-            if isinstance(started := first.stored.event.data, RunStarted):
-                if not has_helper(started, folder.name):
-                    return
-                followed = _FollowedRun(gateway, folder, started, first.stored.event.id, noise_source)
-            else:
-                first = await anext(feed)
-        while followed is not None and await followed.take(await anext(feed)):
-            pass
+        # Events before the run's start have no effect.
+        while True:
+            if item is None:
+                return
+            started = item.stored.event.data
+            if isinstance(started, RunStarted):
+                break
+            item = await anext(feed)
+        if not has_helper(started, folder.name):
+            return
+        followed = _FollowedRun(gateway, folder, started, item.stored.event.id, noise_source)
+        is_open = True
+        while is_open:
+            is_open = await followed.take(await anext(feed))
 
 
 class _FollowedRun:
@@ -84,11 +91,15 @@ class _FollowedRun:
     def __init__(
         self, gateway: Gateway, folder: HelperFolder, started: RunStarted, event_id: str, noise_source: NoiseSource
     ) -> None:
-        self._gateway, self._folder, self._started, self._noise_source = gateway, folder, started, noise_source
+        self._gateway = gateway
+        self._folder = folder
+        self._started = started
+        self._noise_source = noise_source
         self._place = folder.place_of(started, event_id)
         self._stored: StoredRun | None = None
         self._rules: HelperRun | None = None
-        self._has_joined = self._is_caught_up = False
+        self._has_joined = False
+        self._is_caught_up = False
         self._problem = ""
         """Why the helper sends nothing more for this run."""
         self._held = Counter[int]()
@@ -96,16 +107,20 @@ class _FollowedRun:
 
     async def take(self, item: FeedEvent | None) -> bool:
         """Apply the next item of the feed, and send what is due. Return False if the run has finished."""
-        if item is not None and isinstance(finished := item.stored.event.data, RunFinished):
+        data = None if item is None else item.stored.event.data
+        if isinstance(data, RunFinished):
             if self._folder.delete(self._place):
-                self._log(logging.INFO, f"the run is {finished.status}; deleted its key and its journal")
+                self._log(logging.INFO, f"the run is {data.status}; deleted its key and its journal")
             return False
         is_reported = self._is_caught_up and bool(self._problem)
-        self._is_caught_up |= item is None
-        self._problem = self._problem or await self._apply(item)
+        if item is None:
+            self._is_caught_up = True
+        if not self._problem:
+            self._problem = await self._apply(item)
         if self._problem:
             # The helper goes on reading, to delete the key at the run's end.
-            self._rules = self._stored = None
+            self._rules = None
+            self._stored = None
             # Among the stored events, the run's end may still follow. A missing key is no problem then.
             if self._is_caught_up and not is_reported:
                 self._log(logging.ERROR, f"not answering for this run: {self._problem}")
@@ -130,15 +145,18 @@ class _FollowedRun:
                 raise
             return error.message
         except FedbusError as error:
-            return f"{error.message}{f' ({error.hint})' if error.hint else ''} [{error.code}]"
+            hint = f" ({error.hint})" if error.hint else ""
+            return f"{error.message}{hint} [{error.code}]"
         except Exception as error:
             # The operator writes the events. No combination of them may stop the helper's other runs.
             return f"its events cannot be used ({type(error).__name__})"
         return ""
 
     def _use(self, stored: StoredRun | None) -> None:
+        """Set up the rules with the run's key and earlier answers, if the folder contains them."""
         if stored is not None:
-            started, records = self._started, [line.record for line in stored.answers.values()]
+            started = self._started
+            records = [line.record for line in stored.answers.values()]
             noise = partial(self._noise_source, started, self._folder.name)
             self._rules = HelperRun(started, stored.statement, opened_with(stored.key, started), noise, records)
             self._stored = stored
@@ -150,7 +168,8 @@ class _FollowedRun:
             HelperFolderError: the event shows that the folder has lost something.
             FedbusError: the unfinished rounds have too many events.
         """
-        data, stored = event.event.data, self._stored
+        data = event.event.data
+        stored = self._stored
         if isinstance(data, HelperJoined) and data.helper == self._folder.name:
             if stored is None or data.signed != stored.signed:
                 raise HelperFolderError(
@@ -173,19 +192,21 @@ class _FollowedRun:
                 raise FedbusError(f"its unfinished rounds have more than {MAX_HELD_BYTES >> 20} MiB of events")
 
     async def _join(self) -> None:
+        """Create the run's key and send the signed terms, unless an earlier connection has done so."""
         if self._stored is None:
             self._use(self._folder.create(self._place, self._started))
         assert self._stored is not None
         if not self._has_joined:
             joined = HelperJoined(run=self._started.run, helper=self._folder.name, signed=self._stored.signed)
             await self._gateway.send(joined)
-        self._log(
-            logging.INFO, f"{'continuing' if self._has_joined else 'joined'}: {_describe_terms(self._stored.statement)}"
-        )
+        verb = "continuing" if self._has_joined else "joined"
+        self._log(logging.INFO, f"{verb}: {_describe_terms(self._stored.statement)}")
 
     async def _act(self) -> None:
         """Carry out the rules until they wait for another event. Large rounds take seconds, so they run in a thread."""
-        rules, stored, run = self._rules, self._stored, self._started.run
+        rules = self._rules
+        stored = self._stored
+        run = self._started.run
         assert rules is not None
         assert stored is not None
         while (action := await asyncio.to_thread(rules.decide)) is not None:

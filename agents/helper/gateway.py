@@ -1,4 +1,8 @@
-"""Send a helper's requests to the gateway, over the connection that helpers share with sites."""
+"""Send a helper's HTTP requests to the gateway.
+
+A helper holds the keys of the masks in protected runs. It has no login at the broker, so the gateway publishes its
+events. ``GatewayConnection`` contains the parts that sites use too.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Find the protected runs that name a helper, follow each of them, and reconnect whenever the gateway is away."""
+"""The main loop of a helper, the party that holds the keys of the masks in protected runs.
+
+It asks the gateway for the runs that name it, by long polling, and starts ``follow_run`` for each. The polling and each
+run have their own connection, which is opened again whenever the gateway was away.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +29,8 @@ from fedbus.bus.schemas.values import NAME_PATTERN
 
 MAX_REFUSALS = 6
 """Refusals of the token in a row after which the helper ends. A new token takes a second to reach the gateway."""
+STANDBY_PAUSE_S = 5 * FIRST_PAUSE_S
+"""Seconds between two attempts to reach the gateway while no run needs the helper."""
 log = logging.getLogger(__name__)
 
 
@@ -39,7 +45,9 @@ class Helper:
     def __init__(
         self, find: Callable[[], Address], folder: HelperFolder, noise_source: NoiseSource = lambda *_: os.urandom
     ) -> None:
-        self._find, self._folder, self._noise_source = find, folder, noise_source
+        self._find = find
+        self._folder = folder
+        self._noise_source = noise_source
         self._followed: set[str] = set()
         self._waiting: list[str] = []
         self._was_connected = False
@@ -60,33 +68,35 @@ class Helper:
             raise_first(failures)
 
     async def _find_runs(self, group: asyncio.TaskGroup) -> None:
-        retries, refusals = Retries(), 0
+        retries = Retries()
+        refusals = 0
         while True:
-            address, known = self._find(), None
+            address = self._find()
+            previous = None
             url = without_login(address.url)
             try:
                 async with connected(address, self._folder.name) as gateway:
                     while True:
-                        listed, refusals = await gateway.runs(known), 0
+                        listed = await gateway.runs(previous)
+                        refusals = 0
                         self._was_connected = True
-                        if known is None:
+                        if previous is None:
                             log.info("connected to %s; waiting for runs that name the helper", url)
                         wanted = dict.fromkeys([*listed.runs, *sorted(self._unchecked)])
                         self._waiting = [run for run in wanted if run not in self._followed]
                         self._start_waiting(group)
-                        if self._waiting and listed != known:
+                        if self._waiting and listed != previous:
                             log.warning(
                                 "%s waits, because a helper follows %d runs at most", self._waiting[0], MAX_RUNS
                             )
-                        known = listed
+                        previous = listed
                         # This limits the requests to a gateway that does not wait for a change.
                         await asyncio.sleep(FIRST_PAUSE_S)
             except (GatewayUnreachableError, RequestRefusedError) as error:
                 refusals = refusals + 1 if self._is_refusal(error) else 0
                 if refusals >= MAX_REFUSALS:
-                    error.hint = (
-                        f"ask the operator for a token: fedbus token create --role help --name {self._folder.name}"
-                    )
+                    command = f"fedbus token create --role help --name {self._folder.name}"
+                    error.hint = f"ask the operator for a token: {command}"
                     raise
                 await retries.pause(f"cannot use {url}: {error.message}")
 
@@ -99,7 +109,8 @@ class Helper:
     def _start_waiting(self, group: asyncio.TaskGroup) -> None:
         """Begin to follow the waiting runs, as far as ``MAX_RUNS`` allows."""
         while self._waiting and len(self._followed) < MAX_RUNS:
-            self._followed.add(run := self._waiting.pop(0))
+            run = self._waiting.pop(0)
+            self._followed.add(run)
             self._unchecked.discard(run)
             group.create_task(self._follow(group, run))
 
@@ -116,8 +127,10 @@ class Helper:
                 await retries.pause(f"cannot use {self._folder.path}: {error.strerror}")
         self._followed.discard(run)
         self._start_waiting(group)
-        for place in [place for place, name in stored_runs(self._folder.path).items() if name == run]:
-            log.warning("this gateway does not have the run of %s; delete that folder if the run is over", place)
+        # ``follow_run`` has deleted the folder of the run that this gateway has under the name, if any.
+        for place, name in stored_runs(self._folder.path).items():
+            if name == run:
+                log.warning("this gateway does not have the run of %s; delete that folder if the run is over", place)
 
 
 async def until_needed(address: Address, name: str) -> None:
@@ -125,13 +138,13 @@ async def until_needed(address: Address, name: str) -> None:
     while True:
         try:
             async with connected(address, name) as gateway:
-                known = await gateway.runs(None)
-                while not known.runs:
-                    known = await gateway.runs(known)
+                listed = await gateway.runs(None)
+                while not listed.runs:
+                    listed = await gateway.runs(listed)
                 return
         except (GatewayUnreachableError, RequestRefusedError) as error:
             if certificate_problem(error):
                 return
         except AuthorityUnusableError:
             return
-        await asyncio.sleep(5 * FIRST_PAUSE_S)
+        await asyncio.sleep(STANDBY_PAUSE_S)

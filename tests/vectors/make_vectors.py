@@ -14,7 +14,7 @@ import numpy as np
 import onnx
 from numpy.typing import NDArray
 
-from fedbus.agents.client.trainer import MATRIX_SIZE
+from fedbus.agents.client.device_speed import MATRIX_SIZE
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ErrorMessage,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.client.trainer import SPEED_TEST_MODEL, measure_gflops
+from fedbus.agents.client.device_speed import SPEED_TEST_MODEL, measure_gflops
 from fedbus.agents.core.client_protocol.messages import MAX_SPEED, MIN_SPEED
 from tests.vectors import make_vectors
 

@@ -1,0 +1,59 @@
+"""The small HTTP paths that return what the gateway knows as JSON. ``web`` puts the check of the token before each."""
+
+from __future__ import annotations
+
+from importlib.metadata import version
+
+from starlette.requests import Request
+from starlette.responses import JSONResponse, PlainTextResponse, Response
+
+from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.gateway.access import GRANT
+from fedbus.agents.gateway.core_driver import CoreDriver
+
+
+class InfoPaths:
+    """The endpoints."""
+
+    def __init__(self, driver: CoreDriver) -> None:
+        self._driver = driver
+
+    async def me(self, request: Request) -> Response:
+        """Return what the request's token allows. ``steers`` is true if this gateway can start and end runs."""
+        grant: Grant = request.scope[GRANT]
+        about = {
+            "role": grant.role,
+            "steers": self._driver.settings.may_manage_runs(self._driver.bus.connection.settings),
+            "version": version("fedbus"),
+        }
+        if grant.run is not None:
+            about["run"] = grant.run
+        return JSONResponse(about)
+
+    async def runs(self, request: Request) -> Response:
+        """Return the open and finished runs. A token for one run gets only that one."""
+        try:
+            await self._driver.wait_for_recall()
+        except TimeoutError:
+            return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
+        return JSONResponse(self._driver.runs.as_json(request.scope[GRANT].run))
+
+    async def clients(self, _: Request) -> Response:
+        """Return the connected clients."""
+        return JSONResponse(self._driver.client_list())
+
+    # Clients that may see the examples may also see these two parts of the dataset. The rest is secret.
+
+    async def standardisation(self, request: Request) -> Response:
+        """Return the means and deviations with which a run scales its vectors, or null."""
+        dataset = await self._driver.documents.dataset_of(request.path_params["run"])
+        if dataset is None or dataset.scaling is None:
+            return JSONResponse(None)
+        return JSONResponse(dataset.scaling.model_dump(mode="json"))
+
+    async def schema(self, request: Request) -> Response:
+        """Return the columns of a run's table, or null."""
+        dataset = await self._driver.documents.dataset_of(request.path_params["run"])
+        if dataset is None or dataset.table is None:
+            return JSONResponse(None)
+        return JSONResponse(dataset.table.model_dump(mode="json"))

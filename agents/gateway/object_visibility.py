@@ -1,0 +1,79 @@
+"""Decide which objects a token must not download from ``GET /objects/<sha256>``.
+
+Secret objects, such as held-out examples, are hidden from every token. Three kinds of token get only the objects that
+``ObjectsByRun`` lists for their runs: a token for one run, that of a site, and that of a researcher. A researcher also
+gets the summaries that sites offer of their data. A ``Grant`` describes the token of a request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.gateway.core_driver import LAG_S, CoreDriver
+from fedbus.agents.gateway.run_objects import ObjectsByRun
+from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.bus.schemas.subjects import events_of
+
+
+class ObjectVisibility:
+    """The rules, with the gateway's knowledge of runs and sites."""
+
+    def __init__(self, driver: CoreDriver, presence: SitePresence) -> None:
+        self._presence = presence
+        self._driver = driver
+        self._bus = driver.bus
+        self._of_runs = ObjectsByRun(driver.bus)
+
+    async def is_hidden(self, sha256: str, grant: Grant) -> bool:
+        """Return whether this token must not get the object, or learn whether it exists.
+
+        Raises:
+            TimeoutError, FedbusError: the gateway cannot read the runs on which the answer depends.
+        """
+        if grant.researcher is not None and not await self._is_for_researcher(sha256, grant.researcher):
+            return True
+        if grant.site is not None and not await self._is_of_site(sha256, grant.site):
+            return True
+        if grant.run is not None:
+            async with asyncio.timeout(LAG_S):
+                if not await self._of_runs.has(grant.run, sha256):
+                    return True
+        if self._driver.runs.is_secret(sha256) is None:
+            # No open run needs the object. Whether it is secret depends on finished runs.
+            await self._driver.wait_for_recall()
+        if self._driver.runs.is_secret(sha256):
+            return True
+        return await self._is_secret_sum(sha256, grant)
+
+    async def _is_for_researcher(self, sha256: str, researcher: str) -> bool:
+        for site in self._presence.states():
+            is_offered = site.state != "revoked" and site.withheld != "declined"
+            if is_offered and site.summary and site.summary.sha256 == sha256:
+                return True
+        await self._driver.wait_for_recall()
+        async with asyncio.timeout(LAG_S):
+            for run in reversed(self._driver.runs.of_researcher(researcher)):
+                if await self._of_runs.shares(run, sha256):
+                    return True
+        return False
+
+    async def _is_of_site(self, sha256: str, site: str) -> bool:
+        await self._driver.wait_for_recall()
+        async with asyncio.timeout(LAG_S):
+            for run in self._driver.runs.of_sites[site][::-1]:
+                if await self._of_runs.has(run, sha256, site):
+                    return True
+        return False
+
+    async def _is_secret_sum(self, sha256: str, grant: Grant) -> bool:
+        """Return whether the object has class sums. They can reveal examples, so only administrators read them."""
+        gets_only_listed = grant.run or grant.site or grant.researcher
+        if gets_only_listed or grant.allows("admin"):
+            return False
+        sums = self._driver.runs.secret_sums
+        for run in list(sums.open_runs):
+            # An event feed can name an object before this gateway has read the event.
+            if newest := await self._bus.newest(events_of(run)):
+                await self._driver.reached(newest.sequence)
+        return sha256 in sums

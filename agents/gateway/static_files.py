@@ -1,0 +1,62 @@
+"""Serve the files of the built dashboard, which include the scripts and engines of ``fedbus-client``."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from starlette.datastructures import Headers
+from starlette.requests import Request
+from starlette.responses import FileResponse, HTMLResponse, Response
+from starlette.routing import BaseRoute, Mount, Route
+from starlette.staticfiles import StaticFiles
+from starlette.types import Scope
+
+HASHED_FOLDER = "assets"
+"""The folder of files whose names contain a hash of their content, so that browsers can keep them."""
+NOT_BUILT_PAGE = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
+<h1>The dashboard is not built</h1>
+<p>The gateway works and native clients can train, but there is no dashboard in {directory}.</p>
+<p>Build it: <code>npm ci &amp;&amp; npm run build</code> in <code>browser_client/</code>,
+or set <code>FEDBUS_GATEWAY_STATIC_DIR</code>.</p>
+"""
+
+
+def dashboard_route(directory: Path) -> BaseRoute:
+    """Return the route for the files in ``directory``, or for a page that explains how to build them."""
+    if (directory / "index.html").is_file():
+        return Mount("/", DashboardFiles(directory=directory, html=True))
+
+    async def not_built(_: Request) -> Response:
+        return HTMLResponse(NOT_BUILT_PAGE.format(directory=directory.name), 503)
+
+    return Route("/", not_built)
+
+
+class DashboardFiles(StaticFiles):
+    """Serves the compressed file ``NAME.gz``, if it exists, instead of ``NAME`` to browsers that accept gzip."""
+
+    def file_response(
+        self, full_path: str | os.PathLike[str], stat_result: os.stat_result, scope: Scope, status_code: int = 200
+    ) -> Response:
+        """Return the response with the file, or status 304 if the browser has it."""
+        path = Path(full_path)
+        zipped = path.with_name(f"{path.name}.gz")
+        if not zipped.is_file():
+            return self._cached(super().file_response(path, stat_result, scope, status_code), path)
+        accepts_gzip = "gzip" in Headers(scope=scope).get("accept-encoding", "")
+        if not accepts_gzip:
+            response = super().file_response(path, stat_result, scope, status_code)
+        else:
+            response = super().file_response(zipped, zipped.stat(), scope, status_code)
+            if response.status_code != 304:
+                response.headers["Content-Encoding"] = "gzip"
+                response.headers["Content-Type"] = FileResponse(path).headers["content-type"]
+        response.headers.add_vary_header("Accept-Encoding")
+        return self._cached(response, path)
+
+    @staticmethod
+    def _cached(response: Response, path: Path) -> Response:
+        if path.parent.name == HASHED_FOLDER:
+            response.headers["Cache-Control"] = "public, max-age=31536000, immutable"
+        return response
