@@ -64,6 +64,6 @@ export function userCurves({ best_by }: RunView, { evaluations }: RealUser, crit
   const alone = curve('alone');
   if (isMoreBetter(criterion) === null) return { together, alone, bestAlone: alone.at(-1) };
   const sign = isMoreBetter(criterion) ? 1 : -1;
-  const [bestAlone] = [...alone].sort(([, a], [, b]) => sign * (b - a));
-  return { together, alone, bestAlone };
+  const bestFirst = [...alone].sort(([, a], [, b]) => sign * (b - a));
+  return { together, alone, bestAlone: bestFirst.at(0) };
 }

@@ -20,7 +20,7 @@ export interface OptionField {
 }
 
 /** Return choices whose texts are their values. */
-export const same = (names: readonly string[]): readonly (readonly [string, string])[] =>
+export const asChoices = (names: readonly string[]): readonly (readonly [string, string])[] =>
   names.map((name) => [name, name]);
 const AUTOMATIC_CHOICE = ['', 'automatic'] as const;
 
@@ -92,7 +92,7 @@ const fieldFor = (
 export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
   if (summary === null) return [];
   const fields = summary.label === '' ? fieldsOfExamples(summary) : fieldsOfRows(summary);
-  const split = fieldFor('split', [AUTOMATIC_CHOICE, ...same(['by-user', 'within-users'])]);
+  const split = fieldFor('split', [AUTOMATIC_CHOICE, ...asChoices(['by-user', 'within-users'])]);
   return summary.owners > 0 ? [...fields, split] : fields;
 }
 
@@ -100,7 +100,7 @@ export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
 function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
   const { label, user, columns, left_out: leftOut, quantity, decimal } = summary;
   const names = [label, user, ...[...columns, ...leftOut].map(({ name }) => name)].filter((name) => name !== '');
-  const all = same([...new Set(names)]);
+  const all = asChoices([...new Set(names)]);
   return [
     fieldFor('label', all, { found: label }),
     fieldFor(
@@ -129,23 +129,27 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
       },
     ),
     fieldFor('gaps', [AUTOMATIC_CHOICE, ['skip', 'skip them'], ['fill', "fill in the column's mean"]], { more: true }),
-    fieldFor('encoding', [AUTOMATIC_CHOICE, ...same(['utf-8', 'cp1252', 'cp1250', 'cp1251', 'shift_jis', 'gb18030'])], {
-      more: true,
-    }),
+    fieldFor(
+      'encoding',
+      [AUTOMATIC_CHOICE, ...asChoices(['utf-8', 'cp1252', 'cp1250', 'cp1251', 'shift_jis', 'gb18030'])],
+      {
+        more: true,
+      },
+    ),
   ];
 }
 
 /** Return the options for images and texts, which may come from folders or from a table. */
 function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary): readonly OptionField[] {
-  const columns = [AUTOMATIC_CHOICE, ...same(names)];
+  const columns = [AUTOMATIC_CHOICE, ...asChoices(names)];
   if (names.length > 0) return ['label', 'text', 'user'].map((name) => fieldFor(name, columns));
   const levels = fieldFor('classes_from', [AUTOMATIC_CHOICE, ...LEVELS]);
   if (kind === 'texts' || kind === 'windows')
     return [levels, fieldFor('read_as', [AUTOMATIC_CHOICE, ['text', 'texts to continue']])];
   if (kind !== 'images') return [];
   const choices = photos && [
-    fieldFor('model', same(photos.models), { found: photos.model }),
-    fieldFor('labeller', same(photos.labellers), { found: photos.labeller }),
+    fieldFor('model', asChoices(photos.models), { found: photos.model }),
+    fieldFor('labeller', asChoices(photos.labellers), { found: photos.labeller }),
   ];
   return [...(choices ?? []), levels];
 }
@@ -158,7 +162,7 @@ export function asking(
 ): readonly OptionField[] {
   if (asked === '') return fields;
   const existing = fields.find(({ name }) => name === asked);
-  const field = { ...fieldFor(asked, same(choices)), more: existing?.more ?? false };
+  const field = { ...fieldFor(asked, asChoices(choices)), more: existing?.more ?? false };
   if (existing === undefined) return [...fields, field];
   if (choices.length === 0) return fields;
   return fields.map((other) => (other === existing ? field : other));

@@ -36,11 +36,11 @@ export function usePreparedData(id: string): PreparedData {
   const [attempt, setAttempt] = useState(0);
   const wasResumed = useRef(false);
   /** Number of calls of `prepare`. */
-  const orders = useRef(0);
+  const preparations = useRef(0);
   const isSending = dataUpload.id === id && dataUpload.isSending;
 
   const prepare = (options: Options): void => {
-    orders.current += 1;
+    preparations.current += 1;
     // Show the new options at once, so that the next change starts from them.
     const now = { options, phase: 'waiting', is_prepared: false, problem: null, model: null } as const;
     setState((before) => before && { ...before, ...now });
@@ -63,16 +63,16 @@ export function usePreparedData(id: string): PreparedData {
     let timer = 0;
     let isSummaryLoaded = false;
     const load = async (): Promise<void> => {
-      const ordered = orders.current;
+      const preparationsBefore = preparations.current;
       const next = await api.get(`data/${id}`, dataState);
       const needsSummary = next.is_prepared && !isSummaryLoaded;
-      const found = needsSummary ? await api.get(`data/${id}/summary`, DataSummary) : null;
+      const nextSummary = needsSummary ? await api.get(`data/${id}/summary`, DataSummary) : null;
       // An answer with the options before the latest change would undo it.
-      if (!isCurrent || ordered !== orders.current) return;
+      if (!isCurrent || preparationsBefore !== preparations.current) return;
       setState(next);
       setProblem('');
-      if (found !== null) {
-        setSummary(found);
+      if (nextSummary !== null) {
+        setSummary(nextSummary);
         isSummaryLoaded = true;
       }
       const wasInterrupted = next.phase === 'over' && next.model === null && next.problem === null;

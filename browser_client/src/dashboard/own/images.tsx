@@ -12,7 +12,7 @@ import { Bar, Card, ExternalText, FileButton, Problem } from '../parts/elements'
 import { ImageCanvas } from '../parts/image_canvas';
 import type { Encode, OwnExample, OwnList } from './examples';
 import { useGuesses } from './guesses';
-import { OwnTraining } from './training';
+import { MAX_LISTED_CLASSES, OwnTraining } from './training';
 
 /** Most classes that get a card each. A model such as ViT has a thousand. */
 const MAX_CARDS = 20;
@@ -56,7 +56,7 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
         <OwnTraining
           run={run}
           noun="images"
-          own={own.images}
+          list={own.images}
           classes={classes}
           onFiles={add}
           onCardFiles={hasCards ? add : undefined}
@@ -65,7 +65,7 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
         >
           <p class="lead">
             The model can also propose the classes. Add images here, or drop them anywhere on the dashboard.
-            {!hasCards && ` The model knows these classes: ${shortList(classes, 40)}.`}
+            {!hasCards && ` The model knows these classes: ${shortList(classes, MAX_LISTED_CLASSES)}.`}
           </p>
           <div class="tools">
             <FileButton label="Add unsorted images" accept="image/*" onChoose={add} />

@@ -24,17 +24,17 @@ interface RowsProps {
 /** Type a row, or add a CSV file with the same columns. */
 export function OwnRows({ run, schema, scaling, classes }: RowsProps): JSX.Element {
   const { columns, label } = schema;
-  const own = useModel().own.rows(columns.map((column) => column.name));
+  const list = useModel().own.rows(columns.map((column) => column.name));
   const format = JSON.stringify([columns, scaling]);
   useEffect(() => {
-    void own.convertTo(format, (rows) => writeVectors(encodeRows(schema, rows, scaling)));
-  }, [own, format]);
-  const addFiles = (files: readonly File[]): void => void addCsv(own, files, schema, classes);
+    void list.convertTo(format, (rows) => writeVectors(encodeRows(schema, rows, scaling)));
+  }, [list, format]);
+  const addFiles = (files: readonly File[]): void => void addCsv(list, files, schema, classes);
   return (
     <OwnTraining
       run={run}
       noun="rows"
-      own={own}
+      list={list}
       classes={classes}
       levels={label.type === 'quantity' ? label.levels : undefined}
       onFiles={addFiles}
@@ -45,7 +45,7 @@ export function OwnRows({ run, schema, scaling, classes }: RowsProps): JSX.Eleme
         Fill in a row, or add a CSV file with the same columns. The model predicts{' '}
         <ExternalText>{label.name}</ExternalText>.
       </p>
-      <RowForm columns={columns} onAdd={(row) => void own.add([{ item: row, label: null }])} />
+      <RowForm columns={columns} onAdd={(row) => void list.add([{ item: row, label: null }])} />
       <div class="tools">
         <FileButton label="Add a CSV file" accept=".csv,.tsv,.txt,text/csv" onChoose={addFiles} />
       </div>
@@ -121,7 +121,7 @@ function CellInput({ column, name }: { column: Column; name: string }): JSX.Elem
 }
 
 async function addCsv(
-  own: OwnList<Row>,
+  list: OwnList<Row>,
   files: readonly File[],
   schema: TableSchema,
   classes: readonly string[],
@@ -134,7 +134,7 @@ async function addCsv(
   const rows = read.flatMap((file) => file.rows);
   const examples = rows.map(({ cells, label }) => ({ item: cells, label: classOf(label, schema, classes) }));
   const problems = read.map(({ problem }) => problem);
-  await own.add(examples, problems.join(' ').trim());
+  await list.add(examples, problems.join(' ').trim());
 }
 
 /** Return the class that a cell of the label column names, or null if there is none. */

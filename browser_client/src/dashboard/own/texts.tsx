@@ -14,7 +14,7 @@ import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
 import { FileButton, Problem } from '../parts/elements';
 import { OwnList } from './examples';
-import { OwnTraining } from './training';
+import { MAX_LISTED_CLASSES, OwnTraining } from './training';
 
 /** Write a text, or add a file with a text in each line. */
 export function OwnTexts({
@@ -26,7 +26,7 @@ export function OwnTexts({
   manifest: Manifest;
   texts: TextClassifierSpec;
 }): JSX.Element {
-  const own = useModel().own.texts;
+  const list = useModel().own.texts;
   const input = useRef<HTMLTextAreaElement>(null);
   const tokenizer = manifest.files[TOKENIZER] ?? null;
   const { value: encoder, problem } = useLoaded(tokenizer?.sha256 ?? 'bytes', async () => {
@@ -38,14 +38,14 @@ export function OwnTexts({
   useEffect(() => {
     if (encoder === null) return;
     const format = JSON.stringify([tokenizer?.sha256, texts.tokens]);
-    void own.convertTo(format, (chosen) => writeTokens(encodeTexts(chosen, texts.tokens, encoder.encode)));
-  }, [own, encoder]);
-  const addFiles = (files: readonly File[]): void => void addLines(own, files);
+    void list.convertTo(format, (chosen) => writeTokens(encodeTexts(chosen, texts.tokens, encoder.encode)));
+  }, [list, encoder]);
+  const addFiles = (files: readonly File[]): void => void addLines(list, files);
   const submit = (event: Event): void => {
     event.preventDefault();
     const { value } = input.current!;
     if (value.trim() === '') return;
-    void own.add([{ item: value.trim(), label: null }]);
+    void list.add([{ item: value.trim(), label: null }]);
     input.current!.value = '';
     input.current!.focus();
   };
@@ -53,7 +53,7 @@ export function OwnTexts({
     <OwnTraining
       run={run}
       noun="texts"
-      own={own}
+      list={list}
       classes={texts.classes}
       onFiles={addFiles}
       titleOf={(_, index) => `text ${index + 1}`}
@@ -61,7 +61,7 @@ export function OwnTexts({
     >
       <p class="lead">
         Write a text, or add a file with one text in each line. The model knows these classes:{' '}
-        {shortList(texts.classes, 40)}.
+        {shortList(texts.classes, MAX_LISTED_CLASSES)}.
       </p>
       {problem !== '' && <Problem>The run's tokenizer cannot be used: {problem}</Problem>}
       <form class="text-form" onSubmit={submit}>
@@ -76,10 +76,10 @@ export function OwnTexts({
 }
 
 /** Add each line of the files as a text, and name the files that are empty. */
-async function addLines(own: OwnList<string>, files: readonly File[]): Promise<void> {
+async function addLines(list: OwnList<string>, files: readonly File[]): Promise<void> {
   const texts = await Promise.all(files.map(linesOf));
   const empty = files.filter((_, index) => texts[index]!.length === 0).map((file) => file.name);
-  await own.add(
+  await list.add(
     texts.flat().map((item) => ({ item, label: null })),
     empty.length === 0 ? '' : `These files have no text: ${empty.join(', ')}.`,
   );

@@ -17,6 +17,9 @@ import { runStartOf } from '../run_objects';
 import type { OwnList } from './examples';
 import { type Guesses, guessText, useGuesses } from './guesses';
 
+/** The most classes that a card names in its text. A model such as ViT has a thousand. */
+export const MAX_LISTED_CLASSES = 40;
+
 /** The types of examples that a person can add, in the words of the page. */
 export type Noun = 'images' | 'rows' | 'texts';
 
@@ -24,7 +27,7 @@ interface Props<Item> {
   readonly run: OpenRun;
   readonly noun: Noun;
   /** The person's examples of this type. */
-  readonly own: OwnList<Item>;
+  readonly list: OwnList<Item>;
   readonly classes: readonly string[];
   /** The quantities that the classes stand for, if the model estimates a quantity. */
   readonly levels?: readonly number[] | undefined;
@@ -40,31 +43,31 @@ interface Props<Item> {
 }
 
 export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
-  const { run, noun, own, classes, onFiles, onCardFiles, children } = props;
+  const { run, noun, list, classes, onFiles, onCardFiles, children } = props;
   const model = useModel();
   const name = run.playback.run;
   const participation = model.tab?.participation ?? null;
-  const { guesses, status } = useGuesses(run, own.shard);
+  const { guesses, status } = useGuesses(run, list.shard);
   const hasEnded = run.playback.view.finished_at !== null;
-  const isTraining = !hasEnded && model.own.isTraining(name, own);
+  const isTraining = !hasEnded && model.own.isTraining(name, list);
   // The person agrees to the terms that the page shows at the moment of the click.
   const offer = useContext(RunOffer);
   const isAcceptable = offer?.state === 'open' && !obstacleOf(offer.terms, model.tab!.demands.policy, true);
   const agreed = isAcceptable ? offer : null;
   const whyUnused = isTraining ? (participation?.view.ownProblem ?? '') : '';
 
-  useDroppedFiles(onFiles, own);
+  useDroppedFiles(onFiles, list);
 
-  const predictions = own.chosen.map((_, index) => guesses?.[index]?.[0]?.index ?? null);
-  const labels = own.labels(classes, predictions);
+  const predictions = list.chosen.map((_, index) => guesses?.[index]?.[0]?.index ?? null);
+  const labels = list.labels(classes, predictions);
   const wrong = labels.filter((label, index) => label !== predictions[index]).length;
   const hasNothingToLearn = wrong === 0 && !trainsOnAll(runStartOf(run));
   const train = async (): Promise<void> => {
     const loaded = await model.tab!.load();
-    own.accept(classes, predictions);
-    const examples = { shard: own.shard!, labels: own.labels(classes, predictions) };
+    list.accept(classes, predictions);
+    const examples = { shard: list.shard!, labels: list.labels(classes, predictions) };
     loaded.trainOn({ ...examples, run: name, terms: agreed!.terms, isPublic: Boolean(model.me?.run) });
-    model.own.train(name, own);
+    model.own.train(name, list);
     loaded.start();
     model.drawNow();
   };
@@ -94,7 +97,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
       id="own"
       aside={wrong > 0 && guesses !== null && <span class="soft">{quantity(wrong, noun)} with another prediction</span>}
     >
-      <Problem>{own.problem}</Problem>
+      <Problem>{list.problem}</Problem>
       {cards.length > 0 && (
         <ul class="class-cards plain" aria-label="Classes">
           {cards.map((card) => (
@@ -120,7 +123,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
       <Problem>{guesses === null ? (participation?.view.problem ?? '') : ''}</Problem>
       <Problem>{whyUnused && `The tab does not use your ${noun} any more, because ${whyUnused}.`}</Problem>
       {gallery(null)}
-      {own.shard !== null && !hasEnded && (
+      {list.shard !== null && !hasEnded && (
         <div class="tools reach">
           <p class="lead">{hint()}</p>
           {!isUsed && (
@@ -156,16 +159,16 @@ interface GalleryProps<Item> extends Props<Item> {
 }
 
 function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
-  const { noun, own, classes, levels, titleOf, renderItem, card, cards, guesses, predictions, labels } = props;
+  const { noun, list, classes, levels, titleOf, renderItem, card, cards, guesses, predictions, labels } = props;
   // An example stays where the person has added it, so that choosing a class does not move it away.
-  const places = own.chosen.map(({ label, isInCard }) => {
+  const places = list.chosen.map(({ label, isInCard }) => {
     return isInCard && cards.includes(label!) ? label : null;
   });
-  if (own.shard === null || !places.includes(card)) return null;
+  if (list.shard === null || !places.includes(card)) return null;
   const mostGuesses = card === null ? Infinity : 1;
   return (
     <ol class="gallery own" data-type={noun} aria-label={card === null ? `Your ${noun}` : `Your ${noun} of ${card}`}>
-      {own.chosen.map(({ item, label }, index) => {
+      {list.chosen.map(({ item, label }, index) => {
         if (places[index] !== card) return null;
         const title = titleOf(item, index);
         // An estimated quantity is neither right nor wrong.
@@ -184,11 +187,11 @@ function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
                 classes={classes}
                 levels={levels}
                 chosen={labels[index]!}
-                onChoose={(chosen) => own.label(index, chosen)}
+                onChoose={(chosen) => list.label(index, chosen)}
               />
             )}
             <small>{guessText(shown, classes, levels !== undefined)}</small>
-            <button type="button" class="mini" aria-label={`Remove ${title}`} onClick={() => void own.remove(index)}>
+            <button type="button" class="mini" aria-label={`Remove ${title}`} onClick={() => void list.remove(index)}>
               Remove
             </button>
           </li>

@@ -168,10 +168,10 @@ export class Phone {
 
   async add(thing: string, files: readonly Blob[]): Promise<void> {
     this.notice = null;
-    const at = this.view!.things.indexOf(thing);
+    const place = this.view!.things.indexOf(thing);
     for (const file of files) {
       const jpeg = await shrunk(file);
-      const photo = jpeg && (await photoOf(thing, at, jpeg));
+      const photo = jpeg && (await photoOf(thing, place, jpeg));
       if (this.deleted !== null) return;
       if (this.#countOf(thing) >= MAX_PHOTOS) {
         this.notice = { thing, text: `${MAX_PHOTOS} photos are enough. Remove one to add another.` };

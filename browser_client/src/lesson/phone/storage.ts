@@ -33,9 +33,9 @@ export interface Photo {
   readonly base64: string;
 }
 
-export async function photoOf(thing: string, at: number, jpeg: Blob): Promise<Photo> {
+export async function photoOf(thing: string, place: number, jpeg: Blob): Promise<Photo> {
   const characters = Array.from(new Uint8Array(await jpeg.arrayBuffer()), (byte) => String.fromCharCode(byte));
-  return { thing, at, jpeg, base64: btoa(characters.join('')) };
+  return { thing, at: place, jpeg, base64: btoa(characters.join('')) };
 }
 
 export const keptSeat = (): KeptSeat | null => read(() => localStorage.getItem(SEAT), KeptSeat);
