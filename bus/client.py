@@ -172,7 +172,8 @@ class Bus:
 
     def _event(self, data: Payload, cause: Event | None) -> Event:
         now_ms = _cpu_ms()
-        spent_ms, self._reported_cpu_ms = now_ms - self._reported_cpu_ms, now_ms
+        spent_ms = now_ms - self._reported_cpu_ms
+        self._reported_cpu_ms = now_ms
         return new_event(data, source=self._source, cause=cause, cpu_ms=spent_ms)
 
     async def find(self, subject: str) -> Stored | None:

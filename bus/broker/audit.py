@@ -1,4 +1,7 @@
-"""Store and read the audit trail. It has its own stream, so that it outlasts the runs that it names."""
+"""Keep the audit trail in the broker: the record of who did what with the data of sites.
+
+It has its own stream, so that it outlasts the runs that it names. Commands of the operator and the gateway add entries.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +25,7 @@ class AuditTrail:
     def __init__(self, connection: BrokerConnection) -> None:
         self._connection = connection
         self._denied_at: int | None = None
+        """The connection's count of losses when the broker last denied an entry."""
 
     async def add(self, entry: AuditEntry) -> None:
         """Store an entry. Only warn if the broker is still set up for an earlier version, so that runs go on."""
@@ -41,7 +45,7 @@ class AuditTrail:
             log.warning("the audit trail gets no entries: %s (%s)", error.message, error.hint)
 
     async def entries(self, action: Action | None = None) -> list[AuditEntry]:
-        """Return all entries, or those of one action. Skip replies of the broker, as ``TokenStore.all`` does."""
+        """Return all entries, or those of one action. Skip forged ones, which carry ``REPLY_HEADER``."""
         subject = audit_filter(action) if action else ALL_AUDIT_ENTRIES
         entries: dict[str, AuditEntry] = {}
         async for message in read_at_leader(self._connection, AUDIT_STREAM, subject, start=1):

@@ -1,6 +1,7 @@
-"""Run a cluster of brokers on this machine, or write the ``cluster`` block for brokers on several machines.
+"""Set up a cluster of NATS brokers, in which each stream has a replica on every broker so that a minority may fail.
 
-On this machine, each stream has a replica on every broker, so that a minority of the brokers may fail.
+``embedded_cluster`` runs all of them on this machine. For several machines, ``common_config`` gives their shared
+config.
 """
 
 from __future__ import annotations
@@ -99,7 +100,7 @@ async def embedded_cluster(
 
     Args:
         store: folder for the data of a single broker. Those of a cluster use folders next to it (``store_of``).
-        brokers: the cluster settings of each broker, from ``places``.
+        brokers: the cluster settings of each broker, from ``choose_members``.
         port: port of the first broker. The others listen on the following ports. With 0, each uses a free one.
         passwords: a password for each role. By default, all clients share a secret token.
 
@@ -108,18 +109,13 @@ async def embedded_cluster(
     """
     async with contextlib.AsyncExitStack() as stack:
         token = None if len(brokers) == 1 else secrets.token_urlsafe(24)
-        servers = [
-            await stack.enter_async_context(
-                embedded_server(
-                    store_of(store, member),
-                    port=port and port + index,
-                    token=token,
-                    passwords=passwords,
-                    member=member,
-                )
+        servers = []
+        for index, member in enumerate(brokers):
+            client_port = port + index if port else 0
+            server = embedded_server(
+                store_of(store, member), port=client_port, token=token, passwords=passwords, member=member
             )
-            for index, member in enumerate(brokers)
-        ]
+            servers.append(await stack.enter_async_context(server))
         yield EmbeddedCluster(servers)
 
 

@@ -33,6 +33,8 @@ GRACE_S = 15.0
 from the others first."""
 _PAUSE_S = 0.1
 """Seconds between checks of the event stream."""
+_ATTEMPT_EVERY_S = 0.25
+"""Seconds between attempts to connect, and so between checks of their result. A local broker restarts quickly."""
 log = logging.getLogger(__name__)
 OLDEST_VERSION = (2, 10, 0)
 """The oldest version that completes a run."""
@@ -76,20 +78,7 @@ class Connector:
                 broker refuses the login or the TLS configuration.
         """
         address = self._settings.place
-        try:
-            tls = self._settings.tls()
-        except OSError as error:
-            raise BrokerUnavailableError(
-                f"cannot read the TLS files: {error}", hint="check NATS_CA, NATS_CERT and NATS_KEY"
-            ) from None
-        try:
-            self._settings.check_credentials()
-        except (OSError, ValueError) as error:
-            why = error.strerror if isinstance(error, OSError) else error
-            raise BrokerUnavailableError(
-                f"cannot log in with the file of NATS_CREDS, {self._settings.creds}: {why}",
-                hint="set NATS_CREDS to the credentials file of a user, as `nsc generate creds` writes it",
-            ) from None
+        tls = self._load_login_files()
         connecting = asyncio.create_task(self._connect(name, tls, callbacks))
         try:
             async with asyncio.timeout(wait_s):
@@ -123,12 +112,30 @@ class Connector:
                 with contextlib.suppress(AssertionError):
                     await self._nc.close()
 
+    def _load_login_files(self) -> ssl.SSLContext | None:
+        """Check the files for TLS and credentials, and return the TLS context. Raise BrokerUnavailableError."""
+        try:
+            tls = self._settings.tls()
+        except OSError as error:
+            raise BrokerUnavailableError(
+                f"cannot read the TLS files: {error}", hint="check NATS_CA, NATS_CERT and NATS_KEY"
+            ) from None
+        try:
+            self._settings.check_credentials()
+        except (OSError, ValueError) as error:
+            why = error.strerror if isinstance(error, OSError) else error
+            raise BrokerUnavailableError(
+                f"cannot log in with the file of NATS_CREDS, {self._settings.creds}: {why}",
+                hint="set NATS_CREDS to the credentials file of a user, as `nsc generate creds` writes it",
+            ) from None
+        return tls
+
     async def _connect(self, name: str, tls: ssl.SSLContext | None, callbacks: dict[str, Any]) -> None:
         await self._nc.connect(
             self._settings.servers,
             name=name,
             max_reconnect_attempts=-1,
-            reconnect_time_wait=0.25,  # type: ignore[arg-type]  # any number of seconds works
+            reconnect_time_wait=_ATTEMPT_EVERY_S,  # type: ignore[arg-type]  # any number of seconds works
             connect_timeout=5,
             # A half-open connection is noticed after nine seconds. Readers of objects give up after ten.
             ping_interval=3,
@@ -140,10 +147,10 @@ class Connector:
 
     async def _wait_for_next_report(self, connecting: asyncio.Task[None]) -> None:
         """Wait until it is time to report the reason again, or until the connection is refused or open."""
-        for _ in range(int(REMIND_S / 0.25)):
+        for _ in range(int(REMIND_S / _ATTEMPT_EVERY_S)):
             if connecting.done() or refusal_hint(self._last_error):
                 return
-            await asyncio.wait({connecting}, timeout=0.25)
+            await asyncio.wait({connecting}, timeout=_ATTEMPT_EVERY_S)
 
     def _waiting_reason(self) -> str:
         if self._lacks_greeting():
@@ -249,7 +256,10 @@ def check_server_version(text: str, place: str) -> str:
         ServerTooOldError: the version is older than ``OLDEST_VERSION``. A text without a version is accepted.
     """
     found = re.search(r"(\d+)\.(\d+)\.(\d+)", text)
-    if found is None or (version := tuple(map(int, found.groups()))) >= RELIABLE_VERSION:
+    if found is None:
+        return ""
+    version = tuple(map(int, found.groups()))
+    if version >= RELIABLE_VERSION:
         return ""
     if version < OLDEST_VERSION:
         raise ServerTooOldError(

@@ -193,8 +193,10 @@ class BrokerConnection:
                 earlier version.
             nats.js.errors.APIError: the broker replied with an error.
         """
-        delay, warned = _FIRST_RETRY_S, False
-        failing_since, losses = None, self.losses
+        delay = _FIRST_RETRY_S
+        warned = False
+        failing_since = None
+        losses = self.losses
         while True:
             if not resuming:
                 await self.connected()
@@ -225,7 +227,8 @@ class BrokerConnection:
                 current_attempt.reset(outer)
                 self._attempts.remove(current)
             if failing_since is None or losses != self.losses:
-                failing_since, losses = time.monotonic(), self.losses
+                failing_since = time.monotonic()
+                losses = self.losses
             await self._switch_if_silent(failing_since)
             await asyncio.sleep(delay)
             delay = min(_LAST_RETRY_S, 2 * delay)
@@ -298,11 +301,17 @@ class BrokerConnection:
         A leader that was cut off answers from its old data until it reconnects or steps down. So the wait ends when
         all replicas follow the current leader, or when that has led for ``FORMER_LEADER_S`` seconds.
         """
-        while _count_out_of_touch(cluster := (await self.describe_stream(stream, {})).get("cluster", {})):
-            leader, now = (cluster["leader"], cluster.get("leader_since")), time.monotonic()
-            if stream not in self._leaders or self._leaders[stream][0] != leader:
+        while True:
+            description = await self.describe_stream(stream, {})
+            cluster = description.get("cluster", {})
+            if not _count_out_of_touch(cluster):
+                return
+            leader = cluster["leader"], cluster.get("leader_since")
+            now = time.monotonic()
+            earlier_leader, first_seen = self._leaders.setdefault(stream, (leader, now))
+            if earlier_leader != leader:
                 self._leaders[stream] = leader, now
-            if now - self._leaders[stream][1] > FORMER_LEADER_S:
+            elif now - first_seen > FORMER_LEADER_S:
                 return
             await asyncio.sleep(_POLL_S)
 

@@ -27,6 +27,9 @@ _RETRY_S = 0.1
 """Seconds before repeating a request that the broker could not answer yet."""
 MAX_SUBJECTS = 1_000
 """Subjects in one request for the newest message on each. nats-server accepts at most 1,024."""
+_END_OF_BATCH = "204"
+_NO_MESSAGE = "404"
+"""Statuses with which the broker ends its reply to a direct get."""
 
 
 def is_broker_reply(message: Msg | RawStreamMsg | None) -> bool:
@@ -113,16 +116,17 @@ async def read_stored(
                 yield _stored(message, headers)
                 # The caller's own time does not count.
                 deadline = time.monotonic() + stall_s
-            # Status 204 ends a batch. Status 404 means that the replica has no further message.
-            status = (end.headers or {}).get("Status") if end else None
-            if status == "404" or (end and status == "204" and (end.headers or {})["Nats-Num-Pending"] == "0"):
+            end_headers = end.headers if end and end.headers else {}
+            status = end_headers.get("Status")
+            was_last_batch = status == _END_OF_BATCH and end_headers["Nats-Num-Pending"] == "0"
+            if was_last_batch or status == _NO_MESSAGE:
                 ahead = await _read_next_at_leader(connection, stream, subject, start)
                 if ahead is None:
                     return
                 start = ahead.sequence + 1
                 yield ahead
                 deadline = time.monotonic() + stall_s
-            elif end is not None and status != "204":
+            elif end is not None and status != _END_OF_BATCH:
                 # The broker may have just started, and not have loaded its streams yet.
                 await asyncio.sleep(_RETRY_S)
                 if time.monotonic() > deadline:
@@ -144,7 +148,8 @@ async def read_last(
                 request = json.dumps({"multi_last": batch}).encode()
                 await connection.nc.publish(f"$JS.API.DIRECT.GET.{stream}", request, inbox.new_request())
                 while (message := await inbox.next(time.monotonic() + stall_s)) is not None:
-                    if "Nats-Sequence" not in (headers := message.headers or {}):
+                    headers = message.headers or {}
+                    if "Nats-Sequence" not in headers:
                         break
                     newest[headers["Nats-Subject"]] = _stored(message, headers)
     return newest

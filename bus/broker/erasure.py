@@ -2,6 +2,9 @@
 
 A purge only hides a message until the broker compacts its file, which it may never do. To erase a message, the broker
 overwrites its bytes. That rewrites a file of up to 8 MB each time.
+
+Readers take a missing event for a damaged store. So the sequences are first listed in a note, a message in the stream
+of deletions, which readers consult.
 """
 
 from __future__ import annotations

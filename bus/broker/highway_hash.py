@@ -1,10 +1,15 @@
-"""Compute HighwayHash-64, the checksum of nats-server's files. It is only fast enough for a few kilobytes."""
+"""Compute HighwayHash-64, the checksum of nats-server's files. It is only fast enough for a few kilobytes.
+
+``store_upgrade.py`` needs it to edit a stream's settings on disk. The constants and steps are those of the algorithm's
+definition. A lane is a 64-bit word, and a packet is four lanes of input.
+"""
 
 from __future__ import annotations
 
 import struct
 
-_WORD, _HALF = (1 << 64) - 1, (1 << 32) - 1
+_WORD = (1 << 64) - 1
+_HALF = (1 << 32) - 1
 _LANES = struct.Struct("<4Q")
 _MUL0 = (0xDBE6D5D5FE4CCE2F, 0xA4093822299F31D0, 0x13198A2E03707344, 0x243F6A8885A308D3)
 _MUL1 = (0x3BD39E10CB0EF593, 0xC0ACF169B5F18A8C, 0xBE5466CF34E90C6C, 0x452821E638D01377)
@@ -30,7 +35,8 @@ class _State:
 
     def __init__(self, key: bytes) -> None:
         lanes = _LANES.unpack(key)
-        self.mul0, self.mul1 = list(_MUL0), list(_MUL1)
+        self.mul0 = list(_MUL0)
+        self.mul1 = list(_MUL1)
         self.v0: list[int] = [start ^ lane for start, lane in zip(_MUL0, lanes, strict=True)]
         self.v1 = [start ^ _swapped(lane) for start, lane in zip(_MUL1, lanes, strict=True)]
 

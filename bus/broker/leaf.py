@@ -15,7 +15,8 @@ from fedbus.bus.schemas.payload import EDGE
 
 DOMAIN = "hub"
 """JetStream domain of the hub."""
-_API, _API_AT_HUB = "$JS.API", f"$JS.{DOMAIN}.API"
+_API = "$JS.API"
+_API_AT_HUB = f"$JS.{DOMAIN}.API"
 
 
 class HubAddressError(FedbusError):

@@ -263,4 +263,6 @@ def error_text(error: Exception | None) -> str:
     """Return a short description of an error, for log lines and messages. ``None`` stands for a missing reply."""
     if isinstance(error, nats.js.errors.APIError):
         return error.description or "no reply from JetStream"
-    return str(error).removeprefix("nats: ") or type(error).__name__ if error is not None else "no reply"
+    if error is None:
+        return "no reply"
+    return str(error).removeprefix("nats: ") or type(error).__name__

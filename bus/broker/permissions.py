@@ -130,20 +130,14 @@ def denied_subjects(role: str) -> list[str]:
 
     Creating a consumer of the same name would change it, and pulling from it would take away its events.
     """
-    subjects = [
-        subject
-        for other in roles()
-        if other != role
-        for stream in (EVENT_STREAM, DLQ_STREAM)
-        for subject in (
-            *(
-                f"{_API}.CONSUMER.{verb}.{stream}.{other}"
-                for verb in ("CREATE", "DURABLE.CREATE", "MSG.NEXT", "DELETE")
-            ),
-            f"{_API}.CONSUMER.CREATE.{stream}.{other}.>",
-            f"$JS.ACK.{stream}.{other}.>",
-        )
-    ]
+    other_roles = [other for other in roles() if other != role]
+    subjects = []
+    for other in other_roles:
+        for stream in (EVENT_STREAM, DLQ_STREAM):
+            for verb in ("CREATE", "DURABLE.CREATE", "MSG.NEXT", "DELETE"):
+                subjects.append(f"{_API}.CONSUMER.{verb}.{stream}.{other}")
+            subjects.append(f"{_API}.CONSUMER.CREATE.{stream}.{other}.>")
+            subjects.append(f"$JS.ACK.{stream}.{other}.>")
     return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == EDGE else subjects
 
 

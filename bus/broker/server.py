@@ -218,10 +218,16 @@ async def embedded_server(
     async with _locked(store) as lock:
         if port:
             check_port_free(host, port, hint="choose another port for the broker, or 0 for a free one")
-        token = "" if passwords else token or _load_or_create(store / "token", lambda: secrets.token_urlsafe(24))
+        if passwords:
+            token = ""
+        elif not token:
+            token = _load_or_create(store / "token", lambda: secrets.token_urlsafe(24))
         # JSON strings are also valid in nats-server's config format.
         blocks = authorization(passwords) if passwords else f"authorization {{ token: {json.dumps(token)} }}\n"
-        blocks += (member.config(host) if member else "") + (hub_config(*edges) if edges else "")
+        if member:
+            blocks += member.config(host)
+        if edges:
+            blocks += hub_config(*edges)
         name = "fedbus"
         if member:
             name = member.name

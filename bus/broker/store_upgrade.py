@@ -14,7 +14,8 @@ from fedbus.bus.broker.topology import is_ours_on_disk
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
-_DENIED, _ALLOWED = b'"deny_delete":true', b'"deny_delete":false'
+_DENIED = b'"deny_delete":true'
+_ALLOWED = b'"deny_delete":false'
 
 
 def allow_deletions(store: Path) -> None:

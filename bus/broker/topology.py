@@ -142,7 +142,8 @@ async def check_topology(js: JetStreamContext, *, address: str) -> None:
         NoStreamsError: there is no event stream.
         StreamTakenError: another application has a stream with one of the names.
     """
-    if (await _present_streams(js, address))[0] is None:
+    event_stream, *_ = await _present_streams(js, address)
+    if event_stream is None:
         raise NoStreamsError(
             f"the broker at {address} has no streams of fedbus, so no run was started there",
             hint="check NATS_URL; on your own nats-server, `fedbus streams` creates them",
@@ -181,20 +182,25 @@ async def ensure_topology(
             if present is None:
                 await js.add_stream(wanted)
                 created.append(wanted.name)
-            elif _differs(merged := _merged(present, wanted), present):
-                await js.update_stream(merged)
+            else:
+                merged = _merged(present, wanted)
+                if _differs(merged, present):
+                    await js.update_stream(merged)
         except APIError as error:
             if is_outage(error):
                 raise
             await _remove_empty(js, created)
             if error.err_code == _SUBJECTS_OVERLAP:
                 raise await _subjects_taken_error(js, wanted, address) from None
-            raise StreamRefusedError(
-                f"the broker at {address} refuses the stream {wanted.name}: {error.description}",
-                hint="several replicas need a cluster; check --replicas and FEDBUS_REPLICAS"
-                if error.err_code == _NO_CLUSTER
-                else "raise the storage and stream limits of this account, or set NATS_URL to another server",
-            ) from None
+            raise _refused_error(error, wanted.name, address) from None
+
+
+def _refused_error(error: APIError, stream: str, address: str) -> StreamRefusedError:
+    if error.err_code == _NO_CLUSTER:
+        hint = "several replicas need a cluster; check --replicas and FEDBUS_REPLICAS"
+    else:
+        hint = "raise the storage and stream limits of this account, or set NATS_URL to another server"
+    return StreamRefusedError(f"the broker at {address} refuses the stream {stream}: {error.description}", hint=hint)
 
 
 def _wanted(stream: StreamConfig, present: StreamConfig | None, replicas: int | None) -> StreamConfig:

@@ -107,10 +107,11 @@ def _check_size(data: Payload) -> None:
 def pattern_of(filters: Sequence[str]) -> re.Pattern[str]:
     """Return a regular expression for the subjects that match one of the filters, by the rules of NATS."""
     wildcards = {"*": r"[^.]+", ">": ".+"}
-    parts = (
-        r"\.".join(wildcards.get(token) or re.escape(token) for token in filter_.split(".")) for filter_ in filters
-    )
-    return re.compile("|".join(parts))
+    patterns = []
+    for filter_ in filters:
+        tokens = [wildcards.get(token) or re.escape(token) for token in filter_.split(".")]
+        patterns.append(r"\.".join(tokens))
+    return re.compile("|".join(patterns))
 
 
 class _LogReader:
@@ -144,7 +145,9 @@ class _LogReader:
             await asyncio.sleep(0)
         while True:
             is_behind = self._existing >= 0
-            if (stored := self._next(self._existing if is_behind else len(self._log.subjects))) is not None:
+            end = self._existing if is_behind else len(self._log.subjects)
+            stored = self._next(end)
+            if stored is not None:
                 self._returned += 1
                 return stored
             if is_behind:

@@ -1,4 +1,8 @@
-"""An event log in memory. Like the event stream, it keeps the first event on each subject."""
+"""An event log in memory. Like the event stream, it keeps the first event on each subject.
+
+Simulations use it in place of a broker. A subject is the address of an event, which follows from its type and its
+identifying fields. The envelope, with the CloudEvents metadata, is built only when a reader needs it.
+"""
 
 from __future__ import annotations
 
@@ -52,13 +56,18 @@ class EventLog:
         """
         kept = self.keeps(data)
         subject = event_subject(data) if kept else ""
-        if kept and (first := self._events.get(subject)) is not None:
+        first = self._events.get(subject) if kept else None
+        if first is not None:
             if first.event.data == data:
                 return first
             raise conflict_error(subject, first.sequence)
         self.last_sequence += 1
         now = self.clock()
-        reason = cause.sequence if isinstance(cause, Stored) else cause.id if cause else 0
+        reason: int | str = 0
+        if isinstance(cause, Stored):
+            reason = cause.sequence
+        elif cause:
+            reason = cause.id
         stored = Stored(self.last_sequence, now, cast(Event, _BareEvent(data, now, reason)))
         if kept:
             self._events[subject] = stored
@@ -81,7 +90,7 @@ class EventLog:
     def find(self, subject: str) -> Stored | None:
         """Return the event on ``subject``, or None."""
         first = self._events.get(subject)
-        return first and with_envelope(first)
+        return with_envelope(first) if first else None
 
     def index_after(self, sequence: int) -> int:
         """Return the index in ``subjects`` of the first event after ``sequence``."""
@@ -102,6 +111,9 @@ def with_envelope(stored: Stored) -> Stored:
     if not isinstance(bare, _BareEvent):
         return stored
     data = bare.data
+    cause_id = None
+    if bare.cause:
+        cause_id = _id_of(data.run, bare.cause) if isinstance(bare.cause, int) else bare.cause
     event = Event(
         id=_id_of(data.run, stored.sequence),
         source="fedbus/simulate",
@@ -110,7 +122,7 @@ def with_envelope(stored: Stored) -> Stored:
         time=bare.time,
         traceparent=traceparent(data),
         correlationid=data.run,
-        causationid=_id_of(data.run, bare.cause) if isinstance(bare.cause, int) and bare.cause else bare.cause or None,
+        causationid=cause_id,
         data=data,
     )
     return Stored(stored.sequence, stored.time, event)

@@ -104,8 +104,10 @@ def find(contents: Mapping[str, bytes], ref: Ref) -> bytes:
         ObjectCorruptError: it has another size than the reference states.
     """
     data = contents.get(ref.sha256)
-    if data is None and isinstance(ref, RefWithin) and (whole := contents.get(ref.name.removeprefix("sha256-"))):
-        data = part_of(whole, ref) or b""
+    if data is None and isinstance(ref, RefWithin):
+        whole = contents.get(ref.name.removeprefix("sha256-"))
+        if whole:
+            data = part_of(whole, ref) or b""
     if data is None:
         raise _missing_error(ref.sha256)
     if len(data) != ref.size:

@@ -34,7 +34,8 @@ CHUNK_BYTES = 512 * 1024
 """Bytes of a chunk. nats-server accepts messages of 1 MB by default."""
 MEDIA_TYPE, FIRST_SEQUENCE = "media-type", "first-sequence"
 """Headers in the metadata: the object's media type, and the sequence of its first chunk, which makes reading faster."""
-_CHUNK_PREFIX, _META_PREFIX = f"$O.{BUCKET}.C.", f"$O.{BUCKET}.M."
+_CHUNK_PREFIX = f"$O.{BUCKET}.C."
+_META_PREFIX = f"$O.{BUCKET}.M."
 _CHUNKS_IN_FLIGHT = 8
 """Chunks of an upload that are in flight at a time."""
 _ACK_S = 10.0
@@ -75,13 +76,15 @@ class Meta(BaseModel):
 
     def header(self, key: str, default: str) -> str:
         """Return the first value of a header, or the default if it is missing or not valid as an HTTP header."""
-        value = ((self.headers or {}).get(key) or [default])[0]
+        values = self.headers.get(key) if self.headers else None
+        value = values[0] if values else default
         return value if _PRINTABLE_TEXT.fullmatch(value) else default
 
     @property
     def first_sequence(self) -> int:
         """Sequence of the first chunk, or 0 if the metadata does not have it."""
         value = self.header(FIRST_SEQUENCE, "0")
+        # Up to 18 digits always fit into the broker's 64-bit sequences.
         return int(value) if value.isdecimal() and len(value) < 19 else 0
 
     @property
@@ -164,7 +167,8 @@ class Bucket:
         subject = f"{_CHUNK_PREFIX}{meta.nuid}"
         state = await stream_state(self.connection, OBJECT_STREAM, subject)
         last = await self.connection.last_message(OBJECT_STREAM, subject)
-        return state.subjects.get(subject, 0), (last.seq or 0) if last else 0
+        last_sequence = last.seq if last and last.seq else 0
+        return state.subjects.get(subject, 0), last_sequence
 
     async def now(self) -> datetime:
         """Return the time at the broker."""
@@ -394,9 +398,9 @@ def _meta(ref: Ref, nuid: str, *, first: int, chunks: int) -> dict[str, Any]:
 def _short_object(ref: Ref, nuid: str, data: bytes, replaces: int) -> tuple[Publication, Publication]:
     """Return the chunk and the metadata of an object of one chunk. The broker has to store them in this order."""
     body = json.dumps(_meta(ref, nuid, first=0, chunks=1)).encode()
-    return Publication(f"{_CHUNK_PREFIX}{nuid}", data), Publication(
-        meta_subject(ref.name), body, if_last_header(replaces)
-    )
+    chunk = Publication(f"{_CHUNK_PREFIX}{nuid}", data)
+    meta = Publication(meta_subject(ref.name), body, if_last_header(replaces))
+    return chunk, meta
 
 
 def meta_subject(name: str) -> str:

@@ -1,7 +1,8 @@
-"""Erase some events, and the objects that no other event needs.
+"""Erase chosen events from the broker's disk, together with the objects that no other event needs.
 
-Objects go first, and a document after the objects that it names. After an interruption, whatever is left can therefore
-still be found from the events.
+This serves the deletion of runs and the withdrawal of a site. An object is stored data that events name by its SHA-256
+(digest), and a document is a JSON object that names further ones. Objects go first, and a document after the objects
+that it names. After an interruption, whatever is left can therefore still be found from the events.
 """
 
 from __future__ import annotations
@@ -98,13 +99,15 @@ class Eraser:
     async def erase_object(self, digest: str) -> None:
         """Erase an object, unless a new event needs it or it was put again. Store its needed parts on their own."""
         await self._read_new_events()
-        objects, entry = self._objects, self._entries[digest]
+        objects = self._objects
+        entry = self._entries[digest]
         if digest in self._needed.digests:
             return
         for part in self._needed_parts.get(digest, ()):
             with contextlib.suppress(ObjectMissingError):
                 await objects.put(await objects.get(part), media_type=part.media_type)
-        self.erased_objects += await objects.bucket.delete(entry, self.reason, erase=True)
+        if await objects.bucket.delete(entry, self.reason, erase=True):
+            self.erased_objects += 1
         self._progress(self.erased_objects)
 
     def _count_event(self) -> None:
@@ -115,7 +118,8 @@ class Eraser:
         stored = read_stored(self._connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
-                digests, data = digests_in(message.data), payload_in(message.data)
+                digests = digests_in(message.data)
+                data = payload_in(message.data)
                 fate = self._fate_of(message.subject, data)
                 if fate is Fate.KEPT:
                     released = self._released_by(data) if data else []
@@ -128,8 +132,10 @@ class Eraser:
                 self._read_up_to = message.sequence
 
     async def _keep(self, digests: set[str], data: Payload | None) -> None:
+        """Mark the objects of a kept event as needed. Of a shared object, only the event's own range is needed."""
         for reference in references(data) if data else ():
-            if isinstance(part := reference.ref, RefWithin):
+            part = reference.ref
+            if isinstance(part, RefWithin):
                 whole = part.name.removeprefix("sha256-")
                 self._needed_parts[whole].add(part)
                 digests.discard(whole)

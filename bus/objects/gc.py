@@ -84,7 +84,9 @@ class GarbageCollector:
         await self._mark_new_references()
         if self._rule is not None:
             self._rule.released &= self._is_json.keys() - self._needed.digests.keys() - self._kept
-        return [entry for entry in old if (self._is_released(entry) if only_released else not self._is_needed(entry))]
+        if only_released:
+            return [entry for entry in old if self._is_released(entry)]
+        return [entry for entry in old if not self._is_needed(entry)]
 
     async def delete(self, entry: ObjectEntry) -> bool:
         """Delete an expired object, unless a new event refers to it or it was put again meanwhile."""
@@ -105,14 +107,16 @@ class GarbageCollector:
         return self._rule is not None and ref_of(entry.meta).sha256 in self._rule.released
 
     def _is_needed(self, entry: ObjectEntry) -> bool:
-        return (digest := ref_of(entry.meta).sha256) in self._needed.digests or digest in self._kept
+        digest = ref_of(entry.meta).sha256
+        return digest in self._needed.digests or digest in self._kept
 
     async def _mark_new_references(self) -> None:
         """Read the events since the last call, and mark the objects that they refer to as needed."""
         stored = read_stored(self._connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
-                digests, data = digests_in(message.data), payload_in(message.data)
+                digests = digests_in(message.data)
+                data = payload_in(message.data)
                 if data is None or self._rule is None or not self._rule.take(data, digests):
                     await self._needed.mark(digests, data)
                 self._read_up_to = message.sequence

@@ -1,4 +1,8 @@
-"""Find the objects that events refer to, directly or through JSON documents."""
+"""Find the objects that events refer to, directly or through JSON documents.
+
+This is the mark phase of garbage collection (``gc.py``) and of erasure (``eraser.py``). Objects are named by their
+SHA-256, so any such digest in a text counts as a reference.
+"""
 
 from __future__ import annotations
 
@@ -40,15 +44,16 @@ class MarkedObjects:
 
         ``data`` is the event that names them. Its documents count as JSON, whatever their media type is.
         """
-        documents = {each.ref.sha256 for each in references(data) if each.document} if data else set()
+        declared = references(data) if data else ()
+        documents = {reference.ref.sha256 for reference in declared if reference.document}
         waiting = list(digests)
         while waiting:
             digest = waiting.pop()
-            known = digest in self.digests
+            is_new = digest not in self.digests
             self.digests.setdefault(digest)
-            if digest not in self._followed and (
-                digest in documents or (not known and await self._is_document(digest))
-            ):
+            if digest in self._followed:
+                continue
+            if digest in documents or (is_new and await self._is_document(digest)):
                 self._followed.add(digest)
                 waiting += await self._references_in(digest)
 

@@ -100,7 +100,10 @@ class ObjectReader:
                 async for _ in chunks:
                     pass
 
-        await (self._range(ref) if isinstance(ref, RefWithin) else self._with_fallback(ref, through))
+        if isinstance(ref, RefWithin):
+            await self._range(ref)
+        else:
+            await self._with_fallback(ref, through)
 
     async def _with_fallback(self, ref: Ref | str, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``read``. Call it again while the leader or another upload may have the object."""
@@ -202,7 +205,9 @@ class ObjectReader:
         _, last = await self.bucket.find(name)
         metas = await self.bucket.confirmed_candidates(name, last)
         by_claim = {meta.claim: meta for meta in reversed(metas)}
-        for claim in [] if len(by_claim) == 1 else reversed(by_claim):
+        if len(by_claim) == 1:
+            return ref_of(metas[0])
+        for claim in reversed(by_claim):
             ref = ref_of(by_claim[claim])
             with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
                 await self.check(ref)
@@ -217,7 +222,8 @@ class ObjectReader:
         file.seek(0)
         file.truncate()
         meta, ref = await self._resolve(ref)
-        check, end = hashlib.sha256(), 0
+        check = hashlib.sha256()
+        end = 0
         waiting: list[bytes] = []
 
         def take() -> None:
@@ -246,9 +252,11 @@ class ObjectReader:
         try:
             yield
         except (ObjectCorruptError, ObjectMissingError):
-            if not at_leader:
+            if at_leader:
+                self._refuted.add(meta.claim)
+            else:
                 await self.bucket.connection.outlast_former_leader(OBJECT_STREAM)
-            (self._refuted if at_leader else self._suspect).add(meta.claim)
+                self._suspect.add(meta.claim)
             raise
 
     def _failed_claims(self) -> int:
@@ -306,7 +314,8 @@ class ObjectReader:
                     has_chunks = True
                     if index >= skipped:
                         yield index * size, message.data
-                    index, sequence = index + 1, sequence + 1
+                    index += 1
+                    sequence += 1
                     if index == meta.chunks:
                         break
             except TimeoutError:
@@ -347,6 +356,3 @@ def _corrupt_error(ref: Ref) -> ObjectCorruptError:
 def ref_of(meta: Meta) -> Ref:
     """Return the reference of an object called ``sha256-<hex>``."""
     return reference_to(meta.name.removeprefix("sha256-"), meta.size, meta.header(MEDIA_TYPE, DEFAULT_TYPE))
-
-
-# Opens the file in the calling thread. If another thread did and the caller was cancelled, the file would stay open.

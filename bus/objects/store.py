@@ -199,9 +199,11 @@ class ObjectStore(ObjectReader):
             The number of uploads that the chunks belonged to.
         """
         now = await self.bucket.now()
-        old = [nuid for nuid, at in await self.bucket.orphans() if (now - at).total_seconds() >= older_than_s]
-        for nuid in [] if dry_run else old:
-            await self.bucket.delete_upload(nuid, "the upload was never completed")
+        orphans = await self.bucket.orphans()
+        old = [nuid for nuid, stored_at in orphans if (now - stored_at).total_seconds() >= older_than_s]
+        if not dry_run:
+            for nuid in old:
+                await self.bucket.delete_upload(nuid, "the upload was never completed")
         return len(old)
 
     async def _put(self, ref: Ref, chunks: Chunks) -> None:
@@ -271,7 +273,10 @@ def _digest(file: BufferedReader) -> str:
 
 
 def _read(file: BufferedReader, check: hashlib._Hash) -> list[bytes]:
-    chunks = [chunk for _ in range(CHUNKS_PER_THREAD) if (chunk := file.read(CHUNK_BYTES))]
-    for chunk in chunks:
-        check.update(chunk)
+    """Return the next few chunks of a file, and add them to the hash."""
+    chunks = []
+    for _ in range(CHUNKS_PER_THREAD):
+        if chunk := file.read(CHUNK_BYTES):
+            check.update(chunk)
+            chunks.append(chunk)
     return chunks

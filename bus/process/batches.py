@@ -19,7 +19,8 @@ def in_batches(items: Iterable[T], size_of: Callable[[T], int], *, most: int, mo
         size += size_of(item)
         if batch and (size > most_bytes or len(batch) == most):
             yield batch
-            batch, size = [], size_of(item)
+            batch = []
+            size = size_of(item)
         batch.append(item)
     if batch:
         yield batch

@@ -1,4 +1,4 @@
-"""Measure the free space of a folder's disk, and wait for space on a full one."""
+"""Watch the free space of a folder's disk, so that a process can wait out a full disk instead of failing."""
 
 from __future__ import annotations
 

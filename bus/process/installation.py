@@ -79,4 +79,5 @@ def pip_command(action: str, *arguments: str) -> str:
     if PathFinder.find_spec("pip") is None:
         # uv makes environments without pip.
         return shlex.join(["uv", "pip", action, "--python", sys.executable, *arguments])
-    return shlex.join([sys.executable, "-m", "pip", action, *(["-y"] if action == "uninstall" else []), *arguments])
+    without_asking = ["-y"] if action == "uninstall" else []
+    return shlex.join([sys.executable, "-m", "pip", action, *without_asking, *arguments])

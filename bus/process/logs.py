@@ -14,7 +14,8 @@ from typing import TextIO
 CONTEXT = ("run", "round", "user", "trace")
 """Attributes of log records that are added to the line if they are set."""
 _ESCAPES = {code: f"\\x{code:02x}" for code in [*range(0x20), *range(0x7F, 0xA0)]}
-_LOGIN, _TOKEN = re.compile(r"//[^/\s]*@"), re.compile(r"(token=)[^&#/\s]+")
+_LOGIN = re.compile(r"//[^/\s]*@")
+_TOKEN = re.compile(r"(token=)[^&#/\s]+")
 _ESCAPES |= {ord("\n"): "\\n", ord("\r"): "\\r", ord("\t"): "\\t"}
 # Line separators, and characters that change the direction of the text after them.
 _ESCAPES |= {code: f"\\u{code:04x}" for code in (0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A))}
@@ -95,7 +96,8 @@ class JsonFormatter(logging.Formatter):
 
 
 def _context(record: logging.LogRecord) -> dict[str, object]:
-    return {key: value for key in CONTEXT if (value := getattr(record, key, None)) is not None}
+    values = {key: getattr(record, key, None) for key in CONTEXT}
+    return {key: value for key, value in values.items() if value is not None}
 
 
 class ThrottledLog:
@@ -108,16 +110,16 @@ class ThrottledLog:
     def __init__(self, write: Callable[[str], object], clock: Callable[[], float] = time.monotonic) -> None:
         self._write = write
         self._clock = clock
-        self._known: set[str] = set()
+        self._written_lines: set[str] = set()
         self._written_at = 0.0
 
     def waits(self, line: str) -> None:
         """Report why the process is still waiting."""
-        if line not in self._known or self._clock() - self._written_at >= REMIND_S:
-            self._known.add(line)
+        if line not in self._written_lines or self._clock() - self._written_at >= REMIND_S:
+            self._written_lines.add(line)
             self._written_at = self._clock()
             self._write(line)
 
     def over(self) -> None:
         """Forget all lines, because the wait has ended. The next wait is reported immediately."""
-        self._known.clear()
+        self._written_lines.clear()

@@ -138,7 +138,10 @@ async def record(
             f"there is no run called {run!r}", hint="check its name; the dashboard lists the existing runs"
         )
     gone = expired(stored.event.data for stored in events)
-    refs = await select(events) if select else [ref async for ref in read_needed_objects(bus, events, include, gone)]
+    if select:
+        refs = await select(events)
+    else:
+        refs = [ref async for ref in read_needed_objects(bus, events, include, gone)]
     refs = [ref for ref in refs if ref.sha256 not in gone]
     path.parent.mkdir(parents=True, exist_ok=True)
     with writing(path) as file:
@@ -199,7 +202,8 @@ async def read_needed_objects(
     seen: set[str] = set()
     followed: set[str] = set()
     for stored in events:
-        waiting, bulk = deque(references(stored.event.data)), deque[Reference]()
+        waiting = deque(references(stored.event.data))
+        bulk = deque[Reference]()
         while waiting or (bulk and include == "all"):
             if waiting and waiting[0].bulk:
                 bulk.append(waiting.popleft())
@@ -253,7 +257,7 @@ def _object(fields: object, events: list[Stored]) -> tuple[Ref, bytes]:
         owners = (
             f"; event {stored.sequence} refers to them: {event_subject(stored.event.data)}"
             for stored in events
-            if any(each.ref.sha256 == line.ref.sha256 for each in references(stored.event.data))
+            if any(reference.ref.sha256 == line.ref.sha256 for reference in references(stored.event.data))
         )
         raise ValueError(f"the bytes of {line.ref.name} do not have its size and digest{next(owners, '')}")
     return line.ref, data

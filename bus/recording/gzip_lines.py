@@ -14,7 +14,8 @@ _HEADER = bytes.fromhex("1f8b 08 00 00000000 00 ff")
 """Deflate, without a name, a time or an operating system."""
 _LONG_LINE = 1 << 16
 """Bytes from which on a line is sampled."""
-_SAMPLES, _SAMPLE_BYTES = 8, 1024
+_SAMPLES = 8
+_SAMPLE_BYTES = 1024
 _MAX_PACKED_SHARE = 0.5
 """Share of its size to which a sample must shrink. Base64 of random bytes reaches 0.75."""
 
@@ -23,7 +24,9 @@ class GzipLines:
     """Compresses lines into a file. ``finish`` completes it."""
 
     def __init__(self, file: IO[bytes]) -> None:
-        self._file, self._checksum, self._size = file, 0, 0
+        self._file = file
+        self._checksum = 0
+        self._size = 0
         self._begin(zlib.Z_DEFAULT_STRATEGY)
         file.write(_HEADER)
 
@@ -42,9 +45,11 @@ class GzipLines:
         self._file.write(self._compressor.flush() + struct.pack("<II", self._checksum, self._size % 2**32))
 
     def _begin(self, strategy: int) -> None:
-        self._strategy, self._compressor = strategy, zlib.compressobj(wbits=-zlib.MAX_WBITS, strategy=strategy)
+        self._strategy = strategy
+        self._compressor = zlib.compressobj(wbits=-zlib.MAX_WBITS, strategy=strategy)
 
 
 def _shrinks(line: bytes) -> bool:
-    sample = b"".join(line[at : at + _SAMPLE_BYTES] for at in range(0, len(line), len(line) // _SAMPLES))
+    """Return whether a long line has repetitions, judged by a few pieces that are spread over it."""
+    sample = b"".join(line[start : start + _SAMPLE_BYTES] for start in range(0, len(line), len(line) // _SAMPLES))
     return len(zlib.compress(sample)) < _MAX_PACKED_SHARE * len(sample)

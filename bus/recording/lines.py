@@ -116,7 +116,8 @@ def upgrade_event(event: RawEvent, written_in: int) -> RawEvent:
     """
     if written_in < OLDEST_FORMAT:
         raise ValueError(f"format {written_in} is older than this version of fedbus can read")
-    type_, data = event.get("type"), event.get("data")
+    type_ = event.get("type")
+    data = event.get("data")
     if not isinstance(type_, str) or not isinstance(data, dict):
         return event
     steps = payload_of(type_.removeprefix(TYPE_PREFIX)).UPGRADES
@@ -133,7 +134,8 @@ def numbered_lines(path: Path) -> Iterator[tuple[int, bytes]]:
             the compression is damaged.
         OSError: the file cannot be read.
     """
-    number, total = 0, 0
+    number = 0
+    total = 0
     with cast(IO[bytes], gzip.open(path, "rb")) if path.suffix == ".gz" else path.open("rb") as file:
         while True:
             number += 1
@@ -168,7 +170,8 @@ def _read_object_line(file: IO[bytes], begun: bytes) -> bytes:
         size = Ref.model_validate_json(match[1]).size
     except ValidationError:
         raise ValueError("the object has no valid reference") from None
-    most = min(MAX_LINE_BYTES, match.end() + 4 * -(-size // 3) + _TRAILER_BYTES)
+    base64_bytes = 4 * ((size + 2) // 3)
+    most = min(MAX_LINE_BYTES, match.end() + base64_bytes + _TRAILER_BYTES)
     line = begun if begun.endswith(b"\n") else begun + file.readline(max(0, most + 1 - len(begun)))
     if len(line) > most:
         raise ValueError(f"it is larger than {most} bytes, the limit for an object of {size} bytes")

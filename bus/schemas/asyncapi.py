@@ -17,7 +17,8 @@ _SCHEMAS = "#/components/schemas/{model}"
 
 def document(description: str) -> dict[str, Any]:
     """Return the AsyncAPI 3 document as JSON values, with ``description`` as its introduction."""
-    durable, live = payloads(), live_messages()
+    durable = payloads()
+    live = live_messages()
     _, schemas = models_json_schema([(message, "validation") for message in (*durable, *live)], ref_template=_SCHEMAS)
     channels: dict[str, Any] = {}
     messages: dict[str, Any] = {}

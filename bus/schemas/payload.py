@@ -85,29 +85,40 @@ class BusMessage(Frozen):
     @classmethod
     def __pydantic_init_subclass__(cls, **kwargs: Any) -> None:
         super().__pydantic_init_subclass__(**kwargs)
-        cls.TOKENS = {
-            name: mark for name, field in cls.model_fields.items() for mark in field.metadata if isinstance(mark, Token)
-        }
-        for name in cls.TOKENS:
-            if cls.model_fields[name].annotation is not int and _NAME not in cls.model_fields[name].metadata:
-                raise TypeError(f"{cls.__qualname__}.{name} cannot be a token: it is neither a Name nor an integer")
-        if "TYPE" not in vars(cls):
-            return
-        if cls.TYPE in _messages:
-            raise TypeError(
-                f"{cls.__qualname__} and {_messages[cls.TYPE].__qualname__} are both declared as {cls.TYPE}"
-            )
-        if "PUBLISHERS" not in vars(cls) and cls.SAID_BY:
-            cls.PUBLISHERS = cls.SAID_BY
-        if not cls.TYPE_PATTERN.fullmatch(cls.TYPE) or not getattr(cls, "PUBLISHERS", ()):
-            raise TypeError(f"{cls.__qualname__} needs a TYPE like {cls.TYPE_PATTERN.pattern} and a role in PUBLISHERS")
-        if unknown := [role for role in cls.PUBLISHERS if role not in _roles and cls.PUBLISHERS != EVERY_ROLE]:
-            wrong, known = ", ".join(unknown), ", ".join(_roles)
-            raise UnknownRoleError(
-                f"{cls.__qualname__}.PUBLISHERS names the unknown role {wrong}; known roles are {known}",
-                hint="correct the name, or declare the role first with new_role(NAME)",
-            )
-        _messages[cls.TYPE] = cls
+        cls.TOKENS = _tokens_of(cls)
+        if "TYPE" in vars(cls):
+            _register(cls)
+
+
+def _tokens_of(cls: type[BusMessage]) -> dict[str, Token]:
+    """Return the fields that are marked as tokens. Raise TypeError if one could hold text that breaks a subject."""
+    tokens = {}
+    for name, field in cls.model_fields.items():
+        for mark in field.metadata:
+            if isinstance(mark, Token):
+                tokens[name] = mark
+        if name in tokens and field.annotation is not int and _NAME not in field.metadata:
+            raise TypeError(f"{cls.__qualname__}.{name} cannot be a token: it is neither a Name nor an integer")
+    return tokens
+
+
+def _register(cls: type[BusMessage]) -> None:
+    """Add a message class to the registry. Raise TypeError or UnknownRoleError if its declaration is wrong."""
+    if cls.TYPE in _messages:
+        raise TypeError(f"{cls.__qualname__} and {_messages[cls.TYPE].__qualname__} are both declared as {cls.TYPE}")
+    if "PUBLISHERS" not in vars(cls) and cls.SAID_BY:
+        cls.PUBLISHERS = cls.SAID_BY
+    if not cls.TYPE_PATTERN.fullmatch(cls.TYPE) or not getattr(cls, "PUBLISHERS", ()):
+        raise TypeError(f"{cls.__qualname__} needs a TYPE like {cls.TYPE_PATTERN.pattern} and a role in PUBLISHERS")
+    unknown = [role for role in cls.PUBLISHERS if role not in _roles]
+    if unknown and cls.PUBLISHERS != EVERY_ROLE:
+        wrong = ", ".join(unknown)
+        declared = ", ".join(_roles)
+        raise UnknownRoleError(
+            f"{cls.__qualname__}.PUBLISHERS names the unknown role {wrong}; known roles are {declared}",
+            hint="correct the name, or declare the role first with new_role(NAME)",
+        )
+    _messages[cls.TYPE] = cls
 
 
 class Payload(BusMessage):
@@ -179,15 +190,20 @@ def roles() -> tuple[str, ...]:
         NoWordsError: this process has not declared any messages.
     """
     _check_declared()
-    publishers = (
-        role for message in _messages.values() if message.PUBLISHERS != EVERY_ROLE for role in message.PUBLISHERS
-    )
-    return (*dict.fromkeys([OPERATOR, *publishers]), GC)
+    publishers = [OPERATOR]
+    for message in _messages.values():
+        if message.PUBLISHERS != EVERY_ROLE:
+            publishers += message.PUBLISHERS
+    return (*dict.fromkeys(publishers), GC)
 
 
 def messages_of(role: str) -> list[type[BusMessage]]:
     """Return all message classes that ``role`` may publish."""
-    return [message for message in _messages.values() if message.PUBLISHERS == EVERY_ROLE or role in message.PUBLISHERS]
+    return [message for message in _messages.values() if _may_publish(role, message)]
+
+
+def _may_publish(role: str, message: type[BusMessage]) -> bool:
+    return message.PUBLISHERS == EVERY_ROLE or role in message.PUBLISHERS
 
 
 def _check_declared() -> None:

@@ -38,7 +38,8 @@ def describe_error(error: ValidationError, *, part: str = "field") -> str:
     for other in others:
         if (other["type"], other["loc"]) == ("finite_number", (*parent, "float")):
             first = {**other, "loc": parent}
-    location, sentence = ".".join(map(str, first["loc"])), _SENTENCES.get(first["type"], "")
+    location = ".".join(map(str, first["loc"]))
+    sentence = _SENTENCES.get(first["type"], "")
     if first["type"] == "missing":
         return f"{location} {sentence}"
     if first["type"] == "extra_forbidden":

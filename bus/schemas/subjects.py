@@ -58,12 +58,14 @@ def live_subject(live: Live) -> str:
 
 def filter_of(message: type[BusMessage], **tokens: str) -> str:
     """Return the filter for all messages of a class, or only for those with these token values."""
-    known = {name: valid_token(token) for name, token in tokens.items()}
-    parts = address(message).format_map({name: known.get(name, "*") for name in message.TOKENS}).split(".")
+    values = {name: valid_token(token) for name, token in tokens.items()}
+    parts = address(message).format_map({name: values.get(name, "*") for name in message.TOKENS}).split(".")
     fixed = len(parts)
     while parts[fixed - 1] == "*":
         fixed -= 1
-    return ".".join(parts[:fixed] + [">"] * (fixed < len(parts)))
+    if fixed < len(parts):
+        parts[fixed:] = [">"]
+    return ".".join(parts)
 
 
 def events_of(run: str) -> str:
@@ -73,12 +75,15 @@ def events_of(run: str) -> str:
 
 def events_of_type(type_: str, run: str = "*") -> str:
     """Return the filter for all events of one type, in one run or in all."""
-    return filter_of(payload_of(type_), **({} if run == "*" else {"run": run}))
+    payload = payload_of(type_)
+    return filter_of(payload) if run == "*" else filter_of(payload, run=run)
 
 
 def _tokens_after_type(message: type[BusMessage]) -> list[str]:
     """Return the names of the tokens that follow the type. An event's run precedes it."""
-    return [name for name in message.TOKENS if not (name == "run" and issubclass(message, Payload))]
+    if issubclass(message, Payload):
+        return [name for name in message.TOKENS if name != "run"]
+    return list(message.TOKENS)
 
 
 DlqMessageKind = Literal["malformed", "given_up", "retry", "handled"]
@@ -163,7 +168,8 @@ def sender_of(subject: str) -> str:
 
 def matches(filter_: str, subject: str) -> bool:
     """Return whether ``subject`` matches ``filter_``, by the rules of NATS."""
-    pattern, tokens = filter_.split("."), subject.split(".")
+    pattern = filter_.split(".")
+    tokens = subject.split(".")
     if pattern[-1] == ">":
         pattern.pop()
         if len(tokens) <= len(pattern):

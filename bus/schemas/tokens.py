@@ -19,7 +19,8 @@ from fedbus.bus.schemas.values import Frozen, Name, Sha256, SiteName, optional
 _PREFIX = "fb"
 _RESEARCH_MARK = "research-"
 """Begins the secret of a researcher's token. Commands then know, without asking, that they have to use the gateway."""
-_ID_BYTES, _SECRET_BYTES = 6, 32
+_ID_BYTES = 6
+_SECRET_BYTES = 32
 
 COMMAND_NOTE = "fedbus clients"
 """Note of the tokens that commands create to request the list of clients from the gateway, and revoke afterwards."""
@@ -157,7 +158,8 @@ def expired_sites(records: Iterable[TokenRecord], now: datetime) -> set[str]:
     """Return the sites whose newest invitation has expired, and was not revoked."""
     oldest_first = sorted(records, key=lambda record: record.created)
     newest = {record.site: record for record in oldest_first if record.site}
-    return {site for site, record in newest.items() if record.ended(now) and not record.revoked}
+    unrevoked = {site: record for site, record in newest.items() if not record.revoked}
+    return {site for site, record in unrevoked.items() if record.ended(now)}
 
 
 def is_of_researcher(token: str) -> bool:

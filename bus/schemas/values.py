@@ -48,8 +48,13 @@ def optional(default: object, description: str, **limits: Any) -> Any:
     Args:
         limits: pydantic's limits, such as ``ge``.
     """
-    # Some values compare equal to None.
-    is_default = (lambda value: value is None) if default is None else (lambda value: value == default)
+
+    def is_default(value: object) -> bool:
+        if default is None:
+            # Some values compare equal to None.
+            return value is None
+        return value == default
+
     return Field(default, description=description, exclude_if=is_default, **limits)
 
 

@@ -37,6 +37,10 @@ _BATCH_MESSAGES = 1_000
 """Messages that are requested at a time."""
 _MAX_REQUESTS = 256
 """Requests for single messages that are in flight at a time."""
+_FIRST_RANGE_FACTOR = 2
+"""Messages that are read at first for each wanted dead letter, because some are settled or are other records."""
+_RANGE_GROWTH = 4
+"""Factor by which each further range grows, so that a long run of settled dead letters takes few requests."""
 LetterKey = tuple[int, str]
 """The event's sequence and the consumer's name, which identify a dead letter."""
 
@@ -62,18 +66,31 @@ async def list_dead_letters(connection: BrokerConnection, first: int, newest: in
     """
     state = await stream_state(connection, DLQ_STREAM, _ALL_SUBJECTS)
     index = _LetterIndex(state.subjects)
-    start, read_to, size = state.first, state.first - 1, 2 * first
+
+    # Read forwards from the oldest message.
+    read_to = state.first - 1
+    size = _FIRST_RANGE_FACTOR * first
     while read_to < state.last and index.count(0, read_to) < first:
-        start, read_to, size = read_to + 1, min(state.last, read_to + size), 4 * size
+        start = read_to + 1
+        read_to = min(state.last, read_to + size)
         await _read_range(connection, index, start, read_to)
+        size *= _RANGE_GROWTH
     await index.drop_replaced(connection)
-    read_from, size = state.last + 1, 2 * newest
+
+    # Read backwards from the newest message, at most until both parts meet.
+    read_from = state.last + 1
+    size = _FIRST_RANGE_FACTOR * newest
     while read_from > read_to + 1 and index.count(read_from, state.last) < newest:
-        end, read_from, size = read_from - 1, max(read_to + 1, read_from - size), 4 * size
+        end = read_from - 1
+        read_from = max(read_to + 1, read_from - size)
         await _read_range(connection, index, read_from, end)
+        size *= _RANGE_GROWTH
+
     letters = index.open_dead_letters()
     total = max(await count_open(connection, state.subjects), len(letters))
-    return (letters if len(letters) <= first + newest else [*letters[:first], *letters[-newest:]]), total
+    if len(letters) > first + newest:
+        letters = [*letters[:first], *letters[-newest:]]
+    return letters, total
 
 
 async def _read_range(connection: BrokerConnection, index: _LetterIndex, start: int, end: int) -> None:
@@ -103,7 +120,8 @@ async def count_open(connection: BrokerConnection, subjects: Iterable[str]) -> i
     for filter_ in shared_filters:
         async with contextlib.aclosing(_read_messages(connection, filter_)) as messages:
             async for message in messages:
-                if (dead_letter := _from_flood(message) or _from_advisory(message)) is not None:
+                dead_letter = _from_flood(message) or _from_advisory(message)
+                if dead_letter is not None:
                     given_up.add((dead_letter.sequence, dead_letter.consumer))
     return sum(not records.is_settled(key) for key in given_up)
 
@@ -175,15 +193,7 @@ class _LetterIndex:
     def add(self, message: DirectMessage) -> None:
         subject = parse_dlq_subject(message.subject)
         if subject is None:
-            if (dead_letter := _from_flood(message) or _from_advisory(message)) is not None:
-                key = dead_letter.sequence, dead_letter.consumer
-                if is_flood_subject(message.subject) and key not in self._dead_letters:
-                    self._counts[message.subject] = max(
-                        self._counts.get(message.subject, 0), int_header(message.headers, COUNT)
-                    )
-                    self._kept[message.subject] += 1
-                    self._flood_subjects[key] = message.subject
-                self._dead_letters.setdefault(key, dead_letter)
+            self._add_from_shared_subject(message)
             return
         self._records.add(subject)
         key = subject.sequence, subject.consumer
@@ -193,6 +203,21 @@ class _LetterIndex:
             self._handled[key] = message.sequence
         else:
             self._dead_letters[key] = _dead_letter(subject, message)
+
+    def _add_from_shared_subject(self, message: DirectMessage) -> None:
+        """Add a dead letter of a flood, or an advisory. Ignore any other message."""
+        dead_letter = _from_flood(message) or _from_advisory(message)
+        if dead_letter is None:
+            return
+        key = dead_letter.sequence, dead_letter.consumer
+        if key in self._dead_letters:
+            return
+        self._dead_letters[key] = dead_letter
+        if is_flood_subject(message.subject):
+            count = int_header(message.headers, COUNT)
+            self._counts[message.subject] = max(self._counts.get(message.subject, 0), count)
+            self._kept[message.subject] += 1
+            self._flood_subjects[key] = message.subject
 
     def count(self, start: int, end: int) -> int:
         """Return the number of open dead letters between two sequences of the DLQ."""
@@ -212,13 +237,14 @@ class _LetterIndex:
             ("retry", self._records.requested),
             ("handled", self._records.handled),
         )
-        subjects = [
-            subject
-            for sequence, consumer in new
-            for kind, names in kinds
-            for name in ({consumer} if consumer else names.get(sequence, set()))
-            if str(subject := DlqSubject(kind, name, sequence)) in (self._subjects or {})
-        ]
+        possible: list[DlqSubject] = []
+        for sequence, consumer in new:
+            for kind, consumers_by_event in kinds:
+                # A malformed message names no consumer, so the records of all consumers concern it.
+                consumers = {consumer} if consumer else consumers_by_event.get(sequence, set())
+                possible += [DlqSubject(kind, name, sequence) for name in consumers]
+        existing = self._subjects or {}
+        subjects = [subject for subject in possible if str(subject) in existing]
         for start in range(0, len(subjects), _MAX_REQUESTS):
             batch = subjects[start : start + _MAX_REQUESTS]
             messages = await asyncio.gather(*(connection.last_message(DLQ_STREAM, str(subject)) for subject in batch))
@@ -271,9 +297,10 @@ class _LetterIndex:
 
     def _with_retry(self, dead_letter: DeadLetter) -> DeadLetter:
         """Add the time of the newest retry request, if it is newer than the dead letter."""
-        sequence, consumer = dead_letter.sequence, dead_letter.consumer
+        sequence = dead_letter.sequence
+        consumer = dead_letter.consumer
         consumers = {consumer} if consumer else self._records.requested.get(sequence, set())
-        requests = [self._retried[key] for name in consumers if (key := (sequence, name)) in self._retried]
+        requests = [self._retried[sequence, name] for name in consumers if (sequence, name) in self._retried]
         dlq_sequence, time = max(requests, default=(0, None))
         return replace(dead_letter, retry_at=time) if dlq_sequence > dead_letter.dlq_sequence else dead_letter
 
@@ -299,7 +326,8 @@ def _from_advisory(message: DirectMessage) -> DeadLetter | None:
         return None
     try:
         fields = json.loads(message.data)
-        sequence, consumer = int(fields["stream_seq"]), str(fields["consumer"])
+        sequence = int(fields["stream_seq"])
+        consumer = str(fields["consumer"])
     except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
         return None
     reason = f"consumer {consumer} did not acknowledge it in {fields.get('deliveries')} deliveries"
@@ -308,7 +336,8 @@ def _from_advisory(message: DirectMessage) -> DeadLetter | None:
 
 def _from_flood(message: DirectMessage) -> DeadLetter | None:
     """Return the dead letter in a message on a flood subject; ``None`` for any other message."""
-    if not is_flood_subject(message.subject) or not (sequence := int_header(message.headers, SEQUENCE)):
+    sequence = int_header(message.headers, SEQUENCE)
+    if not (sequence and is_flood_subject(message.subject)):
         return None
     return _dead_letter(DlqSubject("malformed", "", sequence), message)
 

@@ -111,14 +111,14 @@ async def _put_in_flood(
     """Write the dead letter to the sender's flood subject, unless that has it or a newer one already."""
     while True:
         last = await connection.last_message(DLQ_STREAM, flood_subject(sender))
-        previous = dict((last.headers if last else None) or {})
+        previous = dict(last.headers) if last and last.headers else {}
         if int_header(previous, SEQUENCE) >= sequence:
             if await _is_genuine(connection, sender, last):
                 return False
             # Every role may write dead letters. A forged one with a high sequence must not suppress real ones.
             previous = {}
         numbers = {SEQUENCE: str(sequence), COUNT: str(int_header(previous, COUNT) + 1)}
-        replaces = (last.seq if last else None) or 0
+        replaces = last.seq if last and last.seq else 0
         if await put_if_last(connection, flood_subject(sender), body, headers | numbers, replaces=replaces):
             return True
 
@@ -128,14 +128,17 @@ async def _is_genuine(connection: BrokerConnection, sender: str, message: RawStr
     if message is None or is_broker_reply(message):
         return False
     event = await connection.message_at(EVENT_STREAM, int_header(dict(message.headers or {}), SEQUENCE))
-    if event is None:
+    if event is None or sender_of(event.subject or "") != sender:
         return False
-    return sender_of(event.subject or "") == sender and (event.data or b"")[:MAX_BODY_BYTES] == (message.data or b"")
+    original = event.data or b""
+    copy = message.data or b""
+    return original[:MAX_BODY_BYTES] == copy
 
 
 def int_header(headers: dict[str, str], name: str) -> int:
     """Return the integer in a header, or 0 if it is missing or invalid."""
     text = headers.get(name, "")
+    # Up to 18 digits always fit into the broker's 64-bit sequences.
     return int(text) if text.isascii() and text.isdecimal() and len(text) < 19 else 0
 
 
@@ -160,7 +163,9 @@ async def newest_on_dlq(connection: BrokerConnection, subject: DlqSubject) -> tu
     its sequence.
     """
     message = await connection.last_message(DLQ_STREAM, str(subject))
-    return (message.seq or 0 if message else 0), message is not None and not is_broker_reply(message)
+    if message is None:
+        return 0, False
+    return message.seq or 0, not is_broker_reply(message)
 
 
 async def erase_dead_letters(connection: BrokerConnection) -> None:

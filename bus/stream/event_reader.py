@@ -179,7 +179,8 @@ class EventReader:
         while self._last < end - 1 and self._last + 1 in erased:
             self._last += 1
         if end - self._last - 1 > MAX_GAP_EVENTS:
-            first, last = self._last + 1, end - MAX_GAP_EVENTS - 1
+            first = self._last + 1
+            last = end - MAX_GAP_EVENTS - 1
             log.error("the broker did not deliver events %d to %d of the stream; skipping them", first, last)
             self._last = end - MAX_GAP_EVENTS - 1
         while self._last < end - 1:
@@ -188,8 +189,10 @@ class EventReader:
             if message is None:
                 await erased_sequences(self._connection)
                 self._report_missing(sequence)
-            elif any(matches(part, message.subject or "") for part in self._filters) and (stored := event_in(message)):
-                self._recovered.append(stored)
+            elif any(matches(filter_, message.subject or "") for filter_ in self._filters):
+                stored = event_in(message)
+                if stored:
+                    self._recovered.append(stored)
             self._last = sequence
 
     def _report_missing(self, sequence: int) -> None:
@@ -230,11 +233,7 @@ class EventReader:
         if self._target is None:
             self._target = await self._newest()
             if self._filters != (EVENTS,):
-                lost = await find_lost_sequences(self._connection, EVENT_STREAM)
-                erased = await erased_sequences(self._connection) if lost else set()
-                lost = [sequence for sequence in lost if sequence > self._last and sequence not in erased]
-                for sequence in lost[:MAX_GAP_EVENTS]:
-                    self._report_missing(sequence)
+                await self._report_known_losses()
         name = await self._connection.persist(self._add_consumer)
         async with contextlib.AsyncExitStack() as opening:
             reader = PullReader(self._connection, EVENT_STREAM, name)
@@ -242,6 +241,15 @@ class EventReader:
             self._open = opening.pop_all()
         self._expected = 1
         self._ready.clear()
+
+    async def _report_known_losses(self) -> None:
+        """Report the unread events that the broker lists as gone, unless they were erased on purpose."""
+        gone = await find_lost_sequences(self._connection, EVENT_STREAM)
+        erased = await erased_sequences(self._connection) if gone else set()
+        unread = [sequence for sequence in gone if sequence > self._last]
+        lost = [sequence for sequence in unread if sequence not in erased]
+        for sequence in lost[:MAX_GAP_EVENTS]:
+            self._report_missing(sequence)
 
     async def _add_consumer(self) -> str:
         """Add a consumer under a new name, and return the name.

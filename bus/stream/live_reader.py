@@ -76,6 +76,7 @@ class LiveReader(Generic[M]):
         except ValidationError:
             self.malformed += 1
             return
-        self.dropped += len(self._messages) == CAPACITY
+        if len(self._messages) == CAPACITY:
+            self.dropped += 1
         self._messages.append(item)
         self._arrived.set()

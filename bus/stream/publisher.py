@@ -1,4 +1,8 @@
-"""Write-once publishing. Each event is sent on the condition that its subject has no valid event yet."""
+"""Write-once publishing. Each event is sent on the condition that its subject has no valid event yet.
+
+A subject is the NATS address of an event, and follows from its type and its identifying fields. So an agent may repeat
+a publication after a crash, and if two agents decide differently, the first one counts. ``Bus.publish`` calls this.
+"""
 
 from __future__ import annotations
 
@@ -115,7 +119,11 @@ class Publisher:
             await asyncio.wait(futures, timeout=ANSWER_S)
         finally:
             self._pipeline.forget(futures)
-        return [None if future.cancelled() or future.exception() is not None else future.result() for future in futures]
+        acks: list[PublishAck | None] = []
+        for future in futures:
+            has_failed = future.cancelled() or future.exception() is not None
+            acks.append(None if has_failed else future.result())
+        return acks
 
     async def _publish_one(self, item: _Outgoing) -> Published:
         expected = 0

@@ -45,6 +45,7 @@ class MessageMetadata:
 def metadata_of(message: Msg) -> MessageMetadata:
     """Parse the reply subject, which is ``$JS.ACK.[<domain>.<account>.]<stream>.<consumer>.<numbers>``."""
     tokens = message.reply.split(".")
+    # Without domain and account, the subject has four tokens before its five numbers.
     first = 4 if len(tokens) == 9 else 6
     delivered, sequence, consumer_sequence, nanoseconds, pending = (int(token) for token in tokens[first : first + 5])
     # Integer microseconds: a float would be inexact, and the time must equal the one that a direct get returns.

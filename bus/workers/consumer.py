@@ -99,9 +99,13 @@ class Backlog:
     redelivered: int
 
 
-def _backlog_in(info: ConsumerInfo) -> Backlog:
+def backlog_in(info: ConsumerInfo) -> Backlog:
     """Return the backlog from the broker's description of a consumer."""
-    return Backlog(info.num_pending or 0, info.num_ack_pending or 0, info.num_redelivered or 0)
+    return Backlog(
+        waiting=info.num_pending or 0,
+        unacknowledged=info.num_ack_pending or 0,
+        redelivered=info.num_redelivered or 0,
+    )
 
 
 async def list_consumers(connection: BrokerConnection, stream: str) -> list[ConsumerInfo]:
@@ -156,7 +160,8 @@ class PullConsumer:
                 await self._restore(left)
                 continue
             taken = [await self._deliver(message) for message in await self.reader.take(n, timeout_s=left)]
-            if deliveries := [delivery for delivery in taken if delivery is not None]:
+            deliveries = [delivery for delivery in taken if delivery is not None]
+            if deliveries:
                 self.redeliveries += sum(delivery.attempt > 1 for delivery in deliveries)
                 return deliveries
         return []
@@ -198,7 +203,8 @@ class PullConsumer:
         In this order, a crash in between loses nothing.
         """
         # No consumer can read a malformed message, so its dead letter does not name one.
-        sequence, consumer = metadata_of(message).sequence, "" if malformed else self.name
+        sequence = metadata_of(message).sequence
+        consumer = "" if malformed else self.name
         if await send_to_dlq(self.connection, sequence, message.subject, reason, message.data, consumer=consumer):
             self.buried += 1
         await self._terminate(message)
@@ -226,7 +232,7 @@ class PullConsumer:
         Raises:
             nats.errors.Error: the broker does not reply, or the consumer does not exist.
         """
-        return _backlog_in(await self.connection.js.consumer_info(self.stream, self.name))
+        return backlog_in(await self.connection.js.consumer_info(self.stream, self.name))
 
     @contextlib.asynccontextmanager
     async def open(self) -> AsyncIterator[PullConsumer]:
@@ -268,10 +274,9 @@ async def measure(connection: BrokerConnection, consumers: Collection[PullConsum
     backlogs = {consumer.name: asyncio.create_task(consumer.backlog()) for consumer in consumers}
     dead_letters = asyncio.create_task(_count_dead_letters(connection))
     await _wait_or_cancel({*backlogs.values(), dead_letters}, within_s)
-    return Measured(
-        {name: backlog for name, task in backlogs.items() if (backlog := _result(task)) is not None},
-        _result(dead_letters),
-    )
+    replies = {name: _result(task) for name, task in backlogs.items()}
+    answered = {name: backlog for name, backlog in replies.items() if backlog is not None}
+    return Measured(answered, _result(dead_letters))
 
 
 async def measure_all(connection: BrokerConnection, *, within_s: float) -> Measured:
@@ -281,8 +286,9 @@ async def measure_all(connection: BrokerConnection, *, within_s: float) -> Measu
     consumers = asyncio.create_task(list_consumers(connection, EVENT_STREAM))
     dead_letters = asyncio.create_task(_count_dead_letters(connection))
     await _wait_or_cancel({consumers, dead_letters}, within_s)
-    durable = [info for info in _result(consumers) or () if info.config.durable_name]
-    return Measured({info.name: _backlog_in(info) for info in durable}, _result(dead_letters))
+    infos = _result(consumers) or []
+    durable = [info for info in infos if info.config.durable_name]
+    return Measured({info.name: backlog_in(info) for info in durable}, _result(dead_letters))
 
 
 async def _wait_or_cancel(running: Collection[asyncio.Task[Any]], within_s: float) -> None:

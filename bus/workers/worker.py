@@ -129,7 +129,8 @@ async def _keep_alive(consumer: PullConsumer, delivery: EventDelivery) -> None:
 
 def _log_context(delivery: EventDelivery) -> dict[str, object]:
     data = delivery.stored.event.data
-    return {key: value for key in ("run", "round", "user") if (value := getattr(data, key, None)) is not None}
+    values = {key: getattr(data, key, None) for key in ("run", "round", "user")}
+    return {key: value for key, value in values.items() if value is not None}
 
 
 class DeadLetterMalformedError(FedbusError):
@@ -187,7 +188,8 @@ class RetryConsumer(PullConsumer):
             # Not a retry request: only the operator may publish one.
             await self._terminate(message)
             return None
-        sequence, attempt = _subject_of(message).sequence, metadata_of(message).delivered
+        sequence = _subject_of(message).sequence
+        attempt = metadata_of(message).delivered
         _, is_handled = await newest_on_dlq(self.connection, DlqSubject("handled", self.name, sequence))
         if is_handled:
             # Only the acknowledgement was lost.
@@ -216,7 +218,8 @@ class RetryConsumer(PullConsumer):
         """Write a new dead letter for the event with the reason of this failure, and then end the request."""
         sequence = _subject_of(message).sequence
         original = await self.connection.message_at(EVENT_STREAM, sequence)
-        subject, body = (original.subject or "", original.data or b"") if original else ("", b"")
+        subject = original.subject if original and original.subject else ""
+        body = original.data if original and original.data else b""
         if await send_to_dlq(
             self.connection,
             sequence,
@@ -246,7 +249,8 @@ async def retry(connection: BrokerConnection, dead_letter: DeadLetter) -> Retry:
             f"cannot retry {dead_letter.sequence}: {stored}", hint="correct the program that published it"
         )
     message = await connection.message_at(EVENT_STREAM, dead_letter.sequence)
-    consumers = await _accepting_consumers(connection, dead_letter, (message and message.subject) or "")
+    subject = message.subject if message and message.subject else ""
+    consumers = await _accepting_consumers(connection, dead_letter, subject)
     if not consumers:
         consumer = dead_letter.consumer
         why = f"no worker of {consumer} accepts retries" if consumer else "no worker handles events of this type"
@@ -255,9 +259,9 @@ async def retry(connection: BrokerConnection, dead_letter: DeadLetter) -> Retry:
             hint="start the agent; an agent that follows the whole stream reads the event again when it restarts",
         )
     is_new = {consumer: await _request_retry(connection, dead_letter, consumer) for consumer in consumers}
-    return Retry(
-        tuple(name for name, new in is_new.items() if new), tuple(name for name, new in is_new.items() if not new)
-    )
+    asked = tuple(name for name, new in is_new.items() if new)
+    asked_before = tuple(name for name, new in is_new.items() if not new)
+    return Retry(asked, asked_before)
 
 
 async def settle(connection: BrokerConnection, dead_letter: DeadLetter, reason: str) -> None:
@@ -279,7 +283,9 @@ async def _record_handled(connection: BrokerConnection, consumer: str, sequence:
 async def read_event_at(connection: BrokerConnection, sequence: int) -> Stored | str:
     """Return the event with this sequence in the event stream, or the reason why there is none."""
     message = await connection.message_at(EVENT_STREAM, sequence)
-    return "the event is no longer in the stream" if message is None else event_in(message) or "the event is not valid"
+    if message is None:
+        return "the event is no longer in the stream"
+    return event_in(message) or "the event is not valid"
 
 
 async def _request_retry(connection: BrokerConnection, dead_letter: DeadLetter, consumer: str) -> bool:
@@ -297,16 +303,15 @@ async def _accepting_consumers(connection: BrokerConnection, dead_letter: DeadLe
     accepting = {info.name for info in await list_consumers(connection, DLQ_STREAM)}
     if dead_letter.consumer:
         return [dead_letter.consumer] if dead_letter.consumer in accepting else []
-    return sorted(
-        info.name
-        for info in await list_consumers(connection, EVENT_STREAM)
-        if info.name in accepting and any(matches(filter_, subject) for filter_ in _filters(info))
-    )
+    candidates = [info for info in await list_consumers(connection, EVENT_STREAM) if info.name in accepting]
+    return sorted(info.name for info in candidates if _receives(info, subject))
 
 
-def _filters(consumer: ConsumerInfo) -> list[str]:
+def _receives(consumer: ConsumerInfo, subject: str) -> bool:
     config = consumer.config
-    return list(config.filter_subjects or ()) or [config.filter_subject or ">"]
+    if config.filter_subjects:
+        return any(matches(filter_, subject) for filter_ in config.filter_subjects)
+    return matches(config.filter_subject or ">", subject)
 
 
 def _subject_of(message: Msg) -> DlqSubject:
