@@ -125,9 +125,10 @@ class LabelApi:
             ApiAddressError: the server has no TLS or no valid certificate.
         """
         async with self._free:
-            if (ended := self._refusal or self._stopped_by) is not None:
+            ended = self._refusal or self._stopped_by
+            if ended is not None:
                 raise ended
-            if len(images) > (self.form.most_images or len(images)):
+            if self.form.most_images and len(images) > self.form.most_images:
                 return Reply(None, "too_many")
             while True:
                 parameters = self.form.parameters(self._prompt, len(images))
@@ -219,13 +220,14 @@ class LabelApi:
             # This limits the whole request. The client's own timeout starts again with each byte that arrives.
             async with asyncio.timeout(self._settings.request_timeout_s):
                 raw = await create(model=self._model, messages=messages, extra_body=parameters)  # type: ignore[arg-type]
-        except _ReplyTooLongError as error:
+        except ReplyTooLongError as error:
             raise NoReply(str(error)) from None
         except TimeoutError:
             raise NoReply(f"no complete answer within {self._settings.request_timeout_s:g} s", "late") from None
         finally:
             self.under_way -= 1
-            silence_s, self._last_reply_at = time.monotonic() - self._last_reply_at, time.monotonic()
+            silence_s = time.monotonic() - self._last_reply_at
+            self._last_reply_at = time.monotonic()
         reply = read_reply(raw.content, images, self._prompt)
         self._has_answered = self._has_answered or not reply.problem
         self._longest_silence_s = max(self._longest_silence_s, silence_s)
@@ -361,7 +363,7 @@ async def label_api(
         base_url=base_url,
         timeout=settings.request_timeout_s,
         max_retries=0,
-        http_client=_size_limited_client(settings.request_timeout_s, base_url),
+        http_client=size_limited_client(settings.request_timeout_s, base_url),
     ) as client:
         api = LabelApi(client, settings, model=model, prompt=prompt, concurrency=concurrency, command=command)
         async with background(api.watch_silence()):
@@ -371,7 +373,7 @@ async def label_api(
                 command.on_silence("")
 
 
-class _ReplyTooLongError(Exception):
+class ReplyTooLongError(Exception):
     """The response is larger than the limit."""
 
 
@@ -379,14 +381,15 @@ class _LimitedStream(httpx2.AsyncByteStream):
     """Body of a response that raises an error after ``most`` bytes."""
 
     def __init__(self, stream: httpx2.AsyncByteStream, most: int) -> None:
-        self._stream, self._most = stream, most
+        self._stream = stream
+        self._most = most
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         left = self._most
         async for part in self._stream:
             left -= len(part)
             if left < 0:
-                raise _ReplyTooLongError(f"the answer has more than {self._most} bytes")
+                raise ReplyTooLongError(f"the answer has more than {self._most} bytes")
             yield part
 
     async def aclose(self) -> None:
@@ -399,7 +402,7 @@ async def _limit_size(response: httpx2.Response) -> None:
     response.stream = _LimitedStream(response.stream, MOST_COMPRESSED_BYTES if encoded else MOST_RESPONSE_BYTES)
 
 
-def _size_limited_client(timeout_s: float, base_url: str | None = None) -> httpx2.AsyncClient:
+def size_limited_client(timeout_s: float, base_url: str | None = None) -> httpx2.AsyncClient:
     """Return an HTTP client for ``AsyncOpenAI``, which closes it. It uses no proxy for a server on this machine."""
     direct = base_url is not None and not uses_proxy(base_url)
     return DefaultAsyncHttpxClient(timeout=timeout_s, event_hooks={"response": [_limit_size]}, trust_env=not direct)

@@ -78,12 +78,15 @@ _ORGANISATION = re.compile(r"\borg-\w+")
 
 def kind_of(error: openai.APIStatusError) -> Kind:
     """Return why the server refused a request."""
-    codes, text, status = _codes(error), words_of(error), error.status_code
+    codes = _codes(error)
+    text = words_of(error)
+    status = error.status_code
     if any(code.startswith(_ACCOUNT_CODES) for code in codes):
         return "account"
     if _NO_IMAGES.search(text):
         return "no_images"
-    if status == 413 or codes & set(_SIZE_CODES) or (_SIZE_AT_LIMIT if status == 429 else _SIZE).search(text):
+    size_pattern = _SIZE_AT_LIMIT if status == 429 else _SIZE
+    if status == 413 or codes & set(_SIZE_CODES) or size_pattern.search(text):
         return "size"
     if _is_temporary(error):
         return "temporary"
@@ -127,13 +130,17 @@ def refused_parameter(error: openai.APIStatusError, sent: Iterable[str]) -> str 
     names = set(sent)
     body: Any = error.body
     param = body.get("param") if isinstance(body, Mapping) else None
-    if isinstance(param, str) and (root := param.partition(".")[0]) in names:
-        return root
+    if isinstance(param, str):
+        root = param.partition(".")[0]
+        if root in names:
+            return root
     text = words_of(error).lower()
     for name in sorted(names):
         if re.search(rf"\b{re.escape(name)}\b", text):
             return name
-    return "response_format" if "response_format" in names and any(word in text for word in _FORMAT_WORDS) else None
+    if "response_format" in names and any(word in text for word in _FORMAT_WORDS):
+        return "response_format"
+    return None
 
 
 def most_images(error: openai.APIStatusError) -> int | None:
@@ -188,7 +195,9 @@ class Messages:
     """
 
     def __init__(self, settings: LabellerSettings, model: str, command: CommandContext) -> None:
-        self._settings, self._model, self._command = settings, model, command
+        self._settings = settings
+        self._model = model
+        self._command = command
         self.thinks_too_long = False
 
     def delay(self, error: BaseException | None, wait_s: float) -> str:
@@ -202,7 +211,8 @@ class Messages:
         hint = self._advice(error)
         if not hint and not self._command.waits_for_hours:
             hint = "run the command again later: all answers so far are kept"
-        if (asked := wanted_wait_s(error)) is not None and asked > MAX_RETRY_AFTER_S:
+        asked = wanted_wait_s(error)
+        if asked is not None and asked > MAX_RETRY_AFTER_S:
             what = f"asks to wait {_duration(asked)}: {self._reason(error)}"
         elif isinstance(error, openai.APIStatusError):
             what = f"still refuses: {self.text(error)}"
@@ -232,10 +242,11 @@ class Messages:
         hint = hints.get(kind, f"change parameters with FEDBUS_LABELLER_REQUEST, or use another model ({model})")
         if kind == "request" and parameter is not None:
             hint = f"change {parameter} in FEDBUS_LABELLER_REQUEST"
-        if kind == "model" and (notice := shutdown_notice(self._model, self._settings, is_missing=True)):
-            hint = f"{notice} ({model})"
-        elif kind == "model" and urlsplit(self._address()).path in ("", "/"):
-            hint = f"add the path to OPENAI_BASE_URL, on most servers /v1, or check the model's name ({model})"
+        if kind == "model":
+            if notice := shutdown_notice(self._model, self._settings, is_missing=True):
+                hint = f"{notice} ({model})"
+            elif urlsplit(self._address()).path in ("", "/"):
+                hint = f"add the path to OPENAI_BASE_URL, on most servers /v1, or check the model's name ({model})"
         return ApiRefusedError(f"the label API refuses: {self.text(error)}", hint=hint)
 
     def text(self, error: BaseException | None) -> str:
@@ -284,7 +295,8 @@ class Messages:
 
 def _secrets(settings: LabellerSettings) -> Iterator[str]:
     """Yield the credentials in each form in which the server could repeat them."""
-    key, url = settings.openai_api_key, urlsplit(settings.openai_base_url or "")
+    key = settings.openai_api_key
+    url = urlsplit(settings.openai_base_url or "")
     if key is not None and len(key.get_secret_value()) >= _SHORTEST_SECRET:
         yield key.get_secret_value()
     if url.password:

@@ -78,10 +78,13 @@ class ModelFacts(BaseModel):
         """
         if self.input is None or self.output is None:
             return None
-        write = _WRITE_FACTOR * self.input if self.cache_write is None else self.cache_write
-        new = max(write, self.input) if (per_request or prompt_tokens) >= _CACHED_FROM else self.input
-        read, cached = self.input if self.cache_read is None else self.cache_read, min(cached, prompt_tokens)
-        return ((prompt_tokens - cached) * new + cached * read + completion_tokens * self.output) / _MILLION
+        write_price = _WRITE_FACTOR * self.input if self.cache_write is None else self.cache_write
+        read_price = self.input if self.cache_read is None else self.cache_read
+        is_written_to_cache = (per_request or prompt_tokens) >= _CACHED_FROM
+        new_price = max(write_price, self.input) if is_written_to_cache else self.input
+        cached = min(cached, prompt_tokens)
+        prompt_cost = (prompt_tokens - cached) * new_price + cached * read_price
+        return (prompt_cost + completion_tokens * self.output) / _MILLION
 
     def completion_tokens(self, dollars: float, prompt_tokens: int) -> int:
         """Return the number of completion tokens that a sum pays for after the prompt. The price must be known."""
@@ -118,7 +121,11 @@ class ModelTable(BaseModel):
         """
         host = urlsplit(base_url).hostname if base_url else "api.openai.com"
         day = _entry({name: day for day, names in self.shutdowns.items() for name in names}, model)
-        if day is None or not (f".{host}".endswith(".openai.com") or (is_missing and day <= today)):
+        if day is None:
+            return ""
+        is_openai = f".{host}".endswith(".openai.com")
+        is_gone = is_missing and day <= today
+        if not (is_openai or is_gone):
             return ""
         verb = "shuts" if day > today else "shut"
         return f"OpenAI {verb} {model} down on {written(day)}; use {DEFAULT_LABEL_MODEL} instead"
@@ -145,12 +152,12 @@ def read_models(path: Path | None = None) -> ModelTable:
     if path is None:
         return shipped
     try:
-        own = _table(read_text(path))
+        added = _table(read_text(path))
     except ValidationError as error:
         raise _unusable(path, describe_error(error)) from None
     except (OSError, ValueError) as error:
         raise _unusable(path, str(error)) from None
-    return ModelTable(models=shipped.models | own.models, shutdowns=shipped.shutdowns | own.shutdowns)
+    return ModelTable(models=shipped.models | added.models, shutdowns=shipped.shutdowns | added.shutdowns)
 
 
 @cache
@@ -266,7 +273,8 @@ class CostBudget:
     """
 
     def __init__(self, limit: float | None, setting: str) -> None:
-        self._limit, self._setting = limit, setting
+        self._limit = limit
+        self._setting = setting
         self._spent = 0.0
         self._holds: list[Hold] = []
         self._settled = asyncio.Condition()

@@ -30,7 +30,8 @@ class ForwardPass:
     """
 
     def __init__(self, model: torch.nn.Module, example: dict[str, torch.Tensor]) -> None:
-        self._model, self._shapes = model, _shapes_of(example)
+        self._model = model
+        self._shapes = _shapes_of(example)
         self._session: InferenceSession | None = None
         if list(example) == [_PIXELS] and any(isinstance(part, torch.nn.BatchNorm2d) for part in model.modules()):
             try:

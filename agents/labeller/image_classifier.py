@@ -61,13 +61,13 @@ class ImageClassifier:
                 hint="use a model that was trained to classify images, such as microsoft/resnet-50",
             )
         names = [model.config.id2label[index] for index in range(model.config.num_labels)]
-        found = match_classes(names, classes)
-        if not found:
+        class_by_output = match_classes(names, classes)
+        if not class_by_output:
             raise LabelModelError(
                 f"{source} knows none of the classes: it has {listed(names)}, and the images have {listed(classes)}",
                 hint="use a model that was trained on these classes",
             )
-        self._names = list(dict.fromkeys(classes[index] for index in found.values()))
+        self._names = list(dict.fromkeys(classes[index] for index in class_by_output.values()))
         self.notice = ""
         if unknown := sorted(set(classes) - set(self._names)):
             self.notice = (
@@ -75,10 +75,13 @@ class ImageClassifier:
                 f"these labels: {short(listed(unknown), 300)}. Rename the classes, or use a model that has them"
             )
             log.warning(self.notice)
-        self._model, self._min_probability = model.eval(), min_probability
+        self._model = model.eval()
+        self._min_probability = min_probability
         self._mode = _MODES.get(getattr(model.config, "num_channels", 3), "RGB")
-        place = {name: at for at, name in enumerate(self._names)}
-        self._known, self._places = list(found), torch.tensor([place[classes[index]] for index in found.values()])
+        place = {name: index for index, name in enumerate(self._names)}
+        # These are the model's outputs that match a class, and the place of each one's class in `_names`.
+        self._outputs = list(class_by_output)
+        self._places = torch.tensor([place[classes[index]] for index in class_by_output.values()])
         self._is_one_to_one = len(self._names) == len(names)
         self.version = self._digest()
         self._forward = ForwardPass(self._model, self._inputs([Image.new(self._mode, (224, 224))]))
@@ -94,7 +97,7 @@ class ImageClassifier:
         pictures = [Image.fromarray(image[..., 0] if is_grey else image).convert(self._mode) for image in images]
         logits = self._forward(self._inputs(pictures))
         # The softmax has all classes of the model. Of two shared classes alone, one would always get 50 % or more.
-        shared = logits.double().softmax(dim=1)[:, self._known]
+        shared = logits.double().softmax(dim=1)[:, self._outputs]
         # Several classes of the model can match the same class, which gets the sum of their probabilities.
         summed = shared.new_zeros(len(images), len(self._names)).index_add(1, self._places, shared)
         probabilities, indices = summed.max(dim=1)
@@ -107,7 +110,7 @@ class ImageClassifier:
         return dict(self._processor(pictures, return_tensors="pt"))
 
     def _digest(self) -> str:
-        settings = [self._processor.to_json_string(), self._known, self._names, self._min_probability]
+        settings = [self._processor.to_json_string(), self._outputs, self._names, self._min_probability]
         if not self._is_one_to_one:
             # Earlier versions took the softmax over the shared classes. Their cached answers hold only one to one.
             settings.append(self._places.tolist())

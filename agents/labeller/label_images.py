@@ -58,8 +58,8 @@ async def label_images(
             limit.
         ApiUnavailableError: the API does not answer. The cache keeps all answers so far.
     """
-    given = await _answers(list(images.values()), classes, spec, settings, on_answers)
-    answers = dict(zip(images, given, strict=True))
+    answers_in_order = await _answers(list(images.values()), classes, spec, settings, on_answers)
+    answers = dict(zip(images, answers_in_order, strict=True))
     texts = {id_: answer.text for id_, answer in answers.items() if not answer.failure}
     file = match_answers(texts, classes, threshold=settings.match_threshold)
     for id_, answer in answers.items():
@@ -112,7 +112,8 @@ async def label_dataset(
     dataset = load_dataset(folder)
     if not dataset.classes:
         raise LabelsFileError(f"{folder} has no classes", hint="prepare it with --artifacts, which have class names")
-    done, total = 0, len(dataset)
+    done = 0
+    total = len(dataset)
 
     def advance(answered: int) -> None:
         nonlocal done

@@ -13,7 +13,7 @@ import logging
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from dataclasses import replace
 from itertools import islice
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -37,14 +37,22 @@ from fedbus.bus.process.tasks import gather_or_cancel
 
 Batch = dict[str, NDArray[np.uint8]]
 """Images by digest."""
-Tokens = tuple[int, int]
-"""Prompt tokens and completion tokens."""
 _CHECK_EVERY_S = 0.1
 """Seconds between two checks, while closing, whether requests are still in flight."""
 _FIRST_REPLIES = 4
 """Minimum number of unreadable replies before a model without a readable one counts as unsuitable. A few replies can be
 bad by chance, and each costs money."""
 log = logging.getLogger(__name__)
+
+
+class Tokens(NamedTuple):
+    """The tokens that requests have used."""
+
+    prompt: int
+    completion: int
+
+
+_NO_TOKENS = Tokens(0, 0)
 
 
 class BatchLabeller:
@@ -67,7 +75,11 @@ class BatchLabeller:
         self._prompt = prompt
         self.prompt_version = prompt_version(prompt, settings)
         self._facts = read_models(settings.prices).facts(spec.model)
-        self._api, self._cache, self._spec, self._settings, self._command = api, cache, spec, settings, command
+        self._api = api
+        self._cache = cache
+        self._spec = spec
+        self._settings = settings
+        self._command = command
         self._answers: dict[str, asyncio.Future[Answer]] = {}
         self._running: set[asyncio.Task[None]] = set()
         self._readable = False
@@ -92,12 +104,12 @@ class BatchLabeller:
         """
         digests = [image_digest(image) for image in images]
         new = {digest: image for digest, image in zip(digests, images, strict=True) if digest not in self._answers}
-        known = self._cache.find(new)
+        cached = self._cache.find(new)
         for digest in new:
             self._answers[digest] = asyncio.get_running_loop().create_future()
-            if digest in known:
-                self._answers[digest].set_result(known[digest])
-        missing = iter((digest, image) for digest, image in new.items() if digest not in known)
+            if digest in cached:
+                self._answers[digest].set_result(cached[digest])
+        missing = iter((digest, image) for digest, image in new.items() if digest not in cached)
         batches = iter(lambda: dict(islice(missing, self._spec.images_per_request)), {})
         try:
             await gather_or_cancel(self._ask_in_task(batch) for batch in batches)
@@ -125,13 +137,14 @@ class BatchLabeller:
 
     def _done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
-        if not task.cancelled() and isinstance(error := task.exception(), FedbusError):
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, FedbusError):
             self._api.stop(error)
 
-    async def _ask(self, batch: Batch, *, attempt: int = 1, spent: Tokens = (0, 0)) -> None:
+    async def _ask(self, batch: Batch, *, attempt: int = 1, spent: Tokens = _NO_TOKENS) -> None:
         """Get the answers about a batch and deliver them. ``spent`` are the tokens of earlier attempts."""
         reply = await self._api.ask(list(batch.values()))
-        spent = (spent[0] + reply.prompt_tokens, spent[1] + reply.completion_tokens)
+        spent = Tokens(spent.prompt + reply.prompt_tokens, spent.completion + reply.completion_tokens)
         if reply.has_raised_limit:
             # With more tokens, the same request may succeed.
             await self._ask(batch, attempt=attempt, spent=spent)
@@ -139,10 +152,12 @@ class BatchLabeller:
         self._check_readable(reply, batch.keys())
         if reply.answers is None and len(batch) > 1:
             # Split into parts of the size that the API accepts, or into halves if that is unknown.
-            most, items = self._api.form.most_images or len(batch), iter(batch.items())
-            while part := dict(islice(items, most if most < len(batch) else len(batch) // 2)):
+            most = self._api.form.most_images or len(batch)
+            part_size = most if most < len(batch) else len(batch) // 2
+            items = iter(batch.items())
+            while part := dict(islice(items, part_size)):
                 await self._ask(part, spent=spent)
-                spent = (0, 0)
+                spent = _NO_TOKENS
         elif reply.failure == "failed" and attempt < self._settings.attempts:
             await self._ask(batch, attempt=attempt + 1, spent=spent)
         else:
@@ -154,7 +169,9 @@ class BatchLabeller:
         count = len(answers)
         by_digest = {
             digest: replace(
-                answer, prompt_tokens=(spent[0] + index) // count, completion_tokens=(spent[1] + index) // count
+                answer,
+                prompt_tokens=(spent.prompt + index) // count,
+                completion_tokens=(spent.completion + index) // count,
             )
             for index, (digest, answer) in enumerate(zip(batch, answers, strict=True))
         }
@@ -177,12 +194,13 @@ class BatchLabeller:
         self._unreadable += 1
         self._suspects = set(images) if self._suspects is None else self._suspects & set(images)
         if self._unreadable >= _FIRST_REPLIES and not self._suspects:
+            other_model = (
+                f"use a model that answers in JSON ({self._command.model}), or ask about fewer images at a time "
+                f"({self._command.images_per_request})"
+            )
             raise UnreadableRepliesError(
                 f"the first {self._unreadable} replies of {self._spec.model} cannot be read: {reply.problem}",
-                hint=THINK_LESS
-                if reply.is_reasoning
-                else f"use a model that answers in JSON ({self._command.model}), or ask about fewer images at a time "
-                f"({self._command.images_per_request})",
+                hint=THINK_LESS if reply.is_reasoning else other_model,
             )
 
 
@@ -228,8 +246,8 @@ def prompt_version(prompt: Prompt, settings: LabellerSettings) -> str:
     """Return the prompt version for events and for the cache. Parameters that the operator adds are part of it."""
     if not settings.request:
         return prompt.version
-    own = json.dumps(settings.request, sort_keys=True)
-    return f"{prompt.version}-{hashlib.sha256(own.encode()).hexdigest()[:8]}"
+    parameters = json.dumps(settings.request, sort_keys=True)
+    return f"{prompt.version}-{hashlib.sha256(parameters.encode()).hexdigest()[:8]}"
 
 
 @contextlib.asynccontextmanager
@@ -276,7 +294,8 @@ async def openai_provider(
 
         async def check_cost(users: Sequence[UserShard]) -> None:
             if settings.max_cost is not None:
-                total, seen = NO_COST, set[str]()
+                total = NO_COST
+                seen = set[str]()
                 for user in users:
                     total += labeller.estimate(await load(user.examples), seen)
                 check_limit(total, settings.max_cost, spec.model, FOR_RUNS)

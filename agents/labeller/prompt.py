@@ -132,35 +132,39 @@ class Prompt:
             MalformedReply: the text is truncated, has no JSON, or lacks the answer about an image.
         """
         keys = [_key(index) for index in range(images)]
-        values = list(_json_values(text))
-        for candidates in (*([value] for value in values), values):
-            if candidates and (answers := _answers(candidates, keys)) is not None:
-                return answers
+        values = list(json_values(text))
+        if values:
+            single_values = [[value] for value in values]
+            for candidates in (*single_values, values):
+                answers = answers_in(candidates, keys)
+                if answers is not None:
+                    return answers
         problem = f"its JSON lacks a text for one of {keys[0]} to {keys[-1]}" if values else "it is not JSON"
         raise MalformedReply(problem, incomplete=bool(values))
 
 
-def _json_values(text: str) -> Iterator[Any]:
+def json_values(text: str) -> Iterator[Any]:
     """Yield the JSON objects and lists in a text. Give up after ``_MAX_VALUES`` opening brackets."""
     with contextlib.suppress(ValueError, RecursionError):
         if isinstance(inner := json.loads(text), str):
             # JSON that was encoded twice.
-            yield from _json_values(inner)
+            yield from json_values(inner)
             return
-    decoder, at = json.JSONDecoder(), 0
+    decoder = json.JSONDecoder()
+    position = 0
     for _ in range(_MAX_VALUES):
-        begin = _VALUE.search(text, at)
+        begin = _VALUE.search(text, position)
         if begin is None:
             return
         try:
-            value, at = decoder.raw_decode(text, begin.start())
+            value, position = decoder.raw_decode(text, begin.start())
         except (ValueError, RecursionError):
-            at = begin.end()
+            position = begin.end()
         else:
             yield value
 
 
-def _answers(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
+def answers_in(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
     """Return the answers in JSON values, by key or as a list in the order of the keys. None if one is missing."""
     by_key: dict[str, str] = {}
     level = list(values)
@@ -172,13 +176,19 @@ def _answers(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
         level = [inner for value in level for inner in _inside(value)]
     if by_key.keys() == set(keys):
         return [by_key[key] for key in keys]
-    (single, *more) = values
-    while isinstance(single, dict) and len(single) == 1:
-        (single,) = single.values()
-    if not by_key and not more and isinstance(single, list) and len(single) == len(keys):
-        texts = [_text(item) for item in single]
-        return [text for text in texts if text is not None] if None not in texts else None
-    return None
+    if by_key or len(values) > 1:
+        return None
+    return _listed_answers(values[0], len(keys))
+
+
+def _listed_answers(value: Any, count: int) -> list[str] | None:
+    """Return the answers in a list of this length, which may be wrapped as in ``{"labels": [...]}``."""
+    while isinstance(value, dict) and len(value) == 1:
+        (value,) = value.values()
+    if not isinstance(value, list) or len(value) != count:
+        return None
+    texts = [text for text in map(_text, value) if text is not None]
+    return texts if len(texts) == count else None
 
 
 def _named(value: Any, keys: Sequence[str]) -> Iterator[tuple[str, Any]]:
@@ -205,9 +215,9 @@ def _text(value: Any) -> str | None:
     with a key such as ``label``. An object that repeats the JSON schema has no answer.
     """
     if isinstance(value, dict):
-        names = (
-            [item for name, item in value.items() if name in _CLASS_KEYS] if len(value) > 1 else list(value.values())
-        )
+        names = list(value.values())
+        if len(names) > 1:
+            names = [item for name, item in value.items() if name in _CLASS_KEYS]
         value = names[0] if len(names) == 1 and not value.keys() & _SCHEMA_KEYS else None
     elif isinstance(value, list) and len(value) == 1:
         (value,) = value
@@ -216,7 +226,9 @@ def _text(value: Any) -> str | None:
 
 
 def _inside(value: Any) -> Iterable[Any]:
-    return value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    if isinstance(value, dict):
+        return value.values()
+    return value if isinstance(value, list) else ()
 
 
 def data_url(image: NDArray[np.uint8]) -> str:
@@ -334,7 +346,8 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
             raise NoReply(f"an error came back: {text}") from None
         raise NoReply(f"the response is not a chat completion: {describe_error(error)}") from None
     usage = completion.usage
-    tokens, cached = (usage.prompt_tokens, usage.completion_tokens), usage.prompt_tokens_details.cached_tokens
+    tokens = (usage.prompt_tokens, usage.completion_tokens)
+    cached = usage.prompt_tokens_details.cached_tokens
     choice = completion.choices[0] if completion.choices else _Choice(message=_Message())
     if choice.message.refusal or choice.finish_reason == "content_filter":
         return Reply(None, "refused", *tokens, cached_tokens=cached)

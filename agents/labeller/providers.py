@@ -153,7 +153,9 @@ class ModelLabeller:
     """Ask an image classifier about images, and cache its answers."""
 
     def __init__(self, classifier: ImageClassifier, cache: AnswerCache, on_answers: Callable[[int], None]) -> None:
-        self._classifier, self._cache, self._on_answers = classifier, cache, on_answers
+        self._classifier = classifier
+        self._cache = cache
+        self._on_answers = on_answers
         self.notice = classifier.notice
 
     async def answers(self, images: Images) -> list[Answer]:
@@ -168,11 +170,13 @@ class ModelLabeller:
         for start in range(0, len(new), at_once):
             group = new[start : start + at_once]
             batches = [
-                [by_digest[digest] for digest in group[at : at + _BATCH_SIZE]]
-                for at in range(0, len(group), _BATCH_SIZE)
+                [by_digest[digest] for digest in group[first : first + _BATCH_SIZE]]
+                for first in range(0, len(group), _BATCH_SIZE)
             ]
-            given = await asyncio.gather(*(asyncio.to_thread(self._classifier.classify, batch) for batch in batches))
-            classified = dict(zip(group, chain(*given), strict=True))
+            batch_answers = await asyncio.gather(
+                *(asyncio.to_thread(self._classifier.classify, batch) for batch in batches)
+            )
+            classified = dict(zip(group, chain(*batch_answers), strict=True))
             self._cache.keep(classified)
             self._on_answers(len(classified))
             answers |= classified

@@ -41,7 +41,7 @@ class RequestForm:
         self._most_images: int | None = None
         self._trial_limit: int | None = None
         """Limit for images in a request, tried after an unexplained refusal and lifted if an image was the cause."""
-        self._own = own
+        self._overrides = own
         # Without ``store``, OpenAI keeps the requests of projects that log by default, with their images.
         self._parameters: dict[str, Any] = {"temperature": 0, STORE: False}
         if reasoning_effort is not None:
@@ -49,7 +49,8 @@ class RequestForm:
         self._format: Format = "json_schema"
         self._explains = False
         self._limit_name: str | None = _LIMITS[0]
-        self._reserve, self._most_reserve = 0, MOST_RESERVE
+        self._reserve = 0
+        self._most_reserve = MOST_RESERVE
 
     def parameters(self, prompt: Prompt, images: int) -> dict[str, Any]:
         """Return all arguments of a chat completion except the model and the messages."""
@@ -61,7 +62,7 @@ class RequestForm:
             parameters["response_format"] = {"type": "json_object"}
         if self._limit_name is not None:
             parameters[self._limit_name] = prompt.most_answer_tokens(images) + self._reserve
-        return {name: value for name, value in (parameters | dict(self._own)).items() if value is not None}
+        return {name: value for name, value in (parameters | dict(self._overrides)).items() if value is not None}
 
     @property
     def explains_json(self) -> bool:
@@ -79,13 +80,13 @@ class RequestForm:
 
     def limit_images(self, count: int) -> None:
         """Limit all later requests to ``count`` images."""
-        if count < (self.most_images or count + 1):
+        if self.most_images is None or count < self.most_images:
             self._most_images = self._trial_limit = max(1, count)
             log.warning("the label API refused a request; later ones have at most %d image(s)", self._most_images)
 
     def try_fewer_images(self, count: int) -> None:
         """Limit requests to ``count`` images after an unexplained refusal. ``restore_limit`` undoes this."""
-        if count < (self.most_images or count + 1):
+        if self.most_images is None or count < self.most_images:
             self._trial_limit = max(1, count)
 
     def restore_limit(self) -> None:
@@ -105,7 +106,7 @@ class RequestForm:
 
     def leave_out(self, name: str, sent: Mapping[str, Any]) -> bool:
         """Remove or replace a parameter that the server refused. Return False if the operator set it."""
-        if name in self._own:
+        if name in self._overrides:
             return False
         before = (self._format, self._limit_name, len(self._parameters))
         if name == "response_format":
@@ -146,13 +147,16 @@ class RequestForm:
 
         That is not possible if the operator set the limit, or if the model needs a part of the tokens for reasoning.
         """
-        return name not in self._own and not self._reserve
+        return name not in self._overrides and not self._reserve
 
     def _sent_reserve(self, sent: Mapping[str, Any], answer_tokens: int) -> int | None:
         """Return the tokens for reasoning in a request's limit, or None if it has no limit or the operator set it."""
-        name = next((limit for limit in _LIMITS if limit in sent and limit not in self._own), None)
-        return None if name is None else sent[name] - answer_tokens
+        for name in _LIMITS:
+            if name in sent and name not in self._overrides:
+                limit: int = sent[name]
+                return limit - answer_tokens
+        return None
 
     def refused_own(self, error: openai.APIStatusError) -> str | None:
         """Return the operator's parameter that a refusal names, or None."""
-        return refused_parameter(error, self._own.keys())
+        return refused_parameter(error, self._overrides.keys())

@@ -109,8 +109,9 @@ class Labeller:
         position = await find_start_position(self._bus)
         async with self._bus.follow(events_of_type("run.started"), after=position.after) as items:
             async for item in items:
-                if isinstance(item, CaughtUp) or not isinstance(started := item.event.data, RunStarted):
+                if isinstance(item, CaughtUp) or not isinstance(item.event.data, RunStarted):
                     continue
+                started = item.event.data
                 await asyncio.sleep(HELP_AFTER_S - age_s(item.time))
                 lock = self._locks.setdefault(started.run, asyncio.Lock())
                 if not lock.locked():
@@ -135,7 +136,10 @@ class Labeller:
             async with _labelled_users(self._bus, started.run) as done:
                 if len(done) < started.users and not started.config.has_real_users:
                     work = self._label_remaining(started, done, cause, helps=helps)
-                    await (self._until_run_ends(started.run, work) if _may_wait(started) else work)
+                    if _may_wait(started):
+                        await self._until_run_ends(started.run, work)
+                    else:
+                        await work
         except ApiUnavailableError as error:
             # The broker delivers the run again. A labeller that only helps does not try again.
             report_delay(started.run, "" if helps else _retry_notice(error))
@@ -170,7 +174,8 @@ class Labeller:
         except ValidationError as error:
             raise LabellingError(f"the run's dataset object is malformed: {describe_error(error)}") from None
         # An edge site has its own labeller for its users. The hub's labellers label all others.
-        waiting = [user for user in dataset.users if user.user not in done and self._location.has(user.shard)]
+        unlabelled = [user for user in dataset.users if user.user not in done]
+        waiting = [user for user in unlabelled if self._location.has(user.shard)]
         if not waiting:
             return
         for user in waiting:
@@ -185,13 +190,15 @@ class Labeller:
             while users := list(islice(remaining, provider.users_at_once)):
                 if await self._has_ended(started.run):
                     return
-                await self._publish(started, provider, users, await gather_or_cancel(map(provider.label, users)), cause)
+                labels = await gather_or_cancel(map(provider.label, users))
+                await self._publish(started, provider, users, labels, cause)
 
     @contextlib.asynccontextmanager
     async def _provider(self, started: RunStarted, dataset: RunDataset) -> AsyncIterator[Provider]:
         spec = started.config.labelling
         if spec.provider == "truth":
-            truth, seed = await self._truth(dataset), started.config.seed
+            truth = await self._truth(dataset)
+            seed = started.config.seed
             classes = len(dataset.classes)
             yield truth_provider(SimulatedLabeller(truth, classes=classes, error_rate=spec.error_rate, seed=seed))
         elif spec.provider == "recorded":

@@ -34,8 +34,9 @@ def _parameters(value: Any) -> Any:
             value = None
     if not isinstance(value, dict):
         raise ValueError('it is not a JSON object such as {"reasoning_effort": "low"}')
-    if reserved := [name for name in _RESERVED if name in value]:
-        raise ValueError(f"{reserved[0]} cannot be set here")
+    for name in _RESERVED:
+        if name in value:
+            raise ValueError(f"{name} cannot be set here")
     return value
 
 

@@ -95,7 +95,7 @@ class LabelFile(BaseModel):
             hint = f"choose {' or '.join(same_name)}" if same_name else ""
             raise LabelsFileError(f"{class_name!r} is not one of the {len(self.classes)} classes", hint=hint)
         digest = self.images.get(id_)
-        for same in {id_, *(other for other, its_digest in self.images.items() if its_digest == digest)}:
+        for same in {id_, *(other for other, other_digest in self.images.items() if other_digest == digest)}:
             self.ambiguous.pop(same, None)
             self.rejected.pop(same, None)
             self.matched[same] = self.classes[verdict.index]
@@ -113,7 +113,8 @@ class LabelFile(BaseModel):
         Raises:
             LabelsFileError: a settled class would be lost.
         """
-        lost = [id_ for id_ in self.settled or () if not self._fits(id_, ids, images, classes)]
+        settled = self.settled or ()
+        lost = [id_ for id_ in settled if not self._fits(id_, ids, images, classes)]
         if lost:
             raise LabelsFileError(
                 f"labels chosen by hand would be lost, {len(lost)} in all, such as that of {lost[0]!r}: the new file "
@@ -124,7 +125,8 @@ class LabelFile(BaseModel):
     def keep_settled(self, earlier: LabelFile) -> int:
         """Take over the settled classes of an earlier file, and return the number of images that have one now."""
         ids = dict.fromkeys([*self.matched, *self.set_aside])
-        kept = [id_ for id_ in earlier.settled or () if earlier._fits(id_, ids, self.images, self.classes)]
+        settled = earlier.settled or ()
+        kept = [id_ for id_ in settled if earlier._fits(id_, ids, self.images, self.classes)]
         # Images with the same pixels get the same class, and the new file may have more of them.
         by_digest = {self.images.get(id_, id_): earlier.matched[id_] for id_ in kept}
         self.settled = [id_ for id_ in ids if self.images.get(id_, id_) in by_digest]
@@ -169,5 +171,6 @@ def match_answers(answers: Mapping[str, str | None], classes: Sequence[str], *, 
         else:
             candidates = [classes[index] for index in verdict.candidates]
             unmatched = SetAside(answer=answer, reason=verdict.reason, candidates=candidates)
-            (file.ambiguous if isinstance(verdict, Ambiguous) else file.rejected)[id_] = unmatched
+            section = file.ambiguous if isinstance(verdict, Ambiguous) else file.rejected
+            section[id_] = unmatched
     return file

@@ -83,7 +83,8 @@ def fitting(labelled: ImagesLabelled) -> ImagesLabelled:
 
     if fits(labelled):
         return labelled
-    length = bisect.bisect(range(1, _MAX_ANSWER + 1), 0, key=lambda length: 0 if fits(cut(length)) else 1)
+    # The number of lengths from 1 on that fit is also the largest length that fits.
+    length = bisect.bisect(range(1, _MAX_ANSWER + 1), False, key=lambda length: not fits(cut(length)))
     return cut(length)
 
 

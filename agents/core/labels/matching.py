@@ -157,7 +157,7 @@ class LabelMatcher:
 
         If some classes match all parts, return only these.
         """
-        parts = [key for part in _SEPARATORS.split(text.casefold()) if (key := normalise(part))]
+        parts = [key for key in map(normalise, _SEPARATORS.split(text.casefold())) if key]
         named = [self._named(part) for part in parts]
         if len(parts) < 2 or not all(named):
             return []
@@ -175,10 +175,8 @@ class LabelMatcher:
         )
         # Synonyms that differ only in singular or plural were matched before, or mean something else.
         others = {_sorted_words(plural) for plural in _plurals_of_name(key)}
-        return _classes(
-            self._by_sorted_words,
-            (name for name, _, _ in similar if name not in others and key not in _plurals_of_name(name)),
-        )
+        names = (name for name, _, _ in similar if name not in others)
+        return _classes(self._by_sorted_words, (name for name in names if key not in _plurals_of_name(name)))
 
     def _candidates(self, key: str) -> tuple[int, ...]:
         if not key:
@@ -202,7 +200,8 @@ def match_classes(names: Sequence[str], classes: Sequence[str]) -> dict[int, int
     """
     index_of = {name: index for index, name in enumerate(classes)}
     found = {number: index_of[name] for number, name in enumerate(make_unique(names)) if name in index_of}
-    matcher, taken = LabelMatcher(classes, threshold=100), frozenset(found.values())
+    matcher = LabelMatcher(classes, threshold=100)
+    taken = frozenset(found.values())
     for number, name in enumerate(names):
         if number not in found and len(taken) < len(classes):
             verdicts = map(matcher.match, (name, *name.split(",")))
@@ -215,7 +214,8 @@ def match_classes(names: Sequence[str], classes: Sequence[str]) -> dict[int, int
 def normalise(text: str) -> str:
     """Return ``text`` in lower case, without a lead-in ("This is"), leading articles, accents and punctuation."""
     plain = unicodedata.normalize("NFKD", text.casefold())
-    plain = "".join(c if c.isalnum() else " " for c in plain if not unicodedata.combining(c))
+    without_accents = [character for character in plain if not unicodedata.combining(character)]
+    plain = "".join([character if character.isalnum() else " " for character in without_accents])
     plain = _LEAD_IN.sub("", " ".join(plain.split())).strip()
     return _ARTICLES.sub("", plain)
 

@@ -34,7 +34,9 @@ class SimulatedLabeller:
             self._truth = _TRUTH.validate_json(truth)
         except ValidationError:
             raise TruthMissingError("the dataset's truth object is not a map from user to class indices") from None
-        self._classes, self._error_rate, self._seed = classes, error_rate, seed
+        self._classes = classes
+        self._error_rate = error_rate
+        self._seed = seed
 
     def label(self, user: str) -> UserLabels:
         """Return the user's labels.
@@ -86,9 +88,9 @@ class RecordedAnswers:
                 hint="use a file from fedbus data labels run, or a JSON object that maps users to lists of class "
                 "names, or SHA-256 digests of images to class names",
             ) from None
-        self._by_user = {
-            key: [Answer(text) for text in value] for key, value in entries.items() if isinstance(value, list)
-        }
+        for key, value in entries.items():
+            if isinstance(value, list):
+                self._by_user[key] = [Answer(text) for text in value]
         self._by_image = {key: Answer(value) for key, value in entries.items() if not isinstance(value, list)}
         self._check_names()
 
@@ -157,5 +159,6 @@ def simulated_labels(
     true = np.asarray(truth, np.int64)
     key = hashlib.sha256(f"{seed}/labels/{user}".encode()).digest()
     draws = np.random.Generator(np.random.PCG64(int.from_bytes(key[:16], "big"))).random((len(true), 2))
+    # The first draw of each image decides whether its label is wrong, and the second one chooses the wrong class.
     wrong = (true + 1 + (draws[:, 1] * (classes - 1)).astype(np.int64)) % classes
     return tuple(np.where(draws[:, 0] < error_rate, wrong, true).tolist())
