@@ -25,7 +25,8 @@ def make_unique(names: Iterable[str]) -> tuple[str, ...]:
     Two classes ``crane`` become ``crane (134)`` and ``crane (517)``. Unique names are not changed.
     """
     unique = tuple(names)
-    while max((count := Counter(unique)).values(), default=1) > 1:
+    while len(set(unique)) < len(unique):
+        count = Counter(unique)
         unique = tuple(f"{name} ({index})" if count[name] > 1 else name for index, name in enumerate(unique))
     return unique
 
@@ -114,7 +115,8 @@ def lookup_key(name: str) -> str:
 def as_classes(labels: Sequence[str], classes: Sequence[str]) -> list[str]:
     """Return labels in the spelling of the classes. A label that matches none or several stays as it is."""
     lookup = ClassLookup(classes)
-    names = {label: matches[0] for label in set(labels) if len(matches := lookup.find(label)) == 1}
+    matches_by_label = {label: lookup.find(label) for label in set(labels)}
+    names = {label: matches[0] for label, matches in matches_by_label.items() if len(matches) == 1}
     return [names.get(label, label) for label in labels]
 
 
@@ -130,7 +132,11 @@ def unknown_classes_error(
 
 def _is_table(lines: Sequence[str]) -> bool:
     """Return whether a delimiter splits all lines into the same number of fields, which is at least two."""
-    return any(len(counts := {line.count(sign) for line in lines}) == 1 and counts != {0} for sign in ",;\t")
+    for delimiter in ",;\t":
+        counts = {line.count(delimiter) for line in lines}
+        if len(counts) == 1 and counts != {0}:
+            return True
+    return False
 
 
 def read_class_names(path: Path) -> tuple[str, ...]:
@@ -161,7 +167,8 @@ def read_class_names(path: Path) -> tuple[str, ...]:
                 hint="use the dataset prepared from it (--labels DATASET_FOLDER), or write such names as a JSON list; "
                 "classes with descriptions need the header name,description",
             )
-    if len(content) < 2 or not all(isinstance(name, str) and name.strip() for name in content):
+    are_names = all(isinstance(name, str) and name.strip() for name in content)
+    if len(content) < 2 or not are_names:
         raise ClassNamesError(f"{path} must list at least two class names, none of them empty", hint=_HINT)
     if len(content) > MAX_CLASSES:
         message = f"{path} lists {len(content):,} classes; the maximum is {MAX_CLASSES:,}"

@@ -13,6 +13,8 @@ from typing import Any
 MAX_RATIO = 250
 """Most unpacked bytes for each packed one. Tables shrink to about a tenth and blank images to a hundredth. An archive
 that was made to fill disks reaches a thousand."""
+_BLOCK_BYTES = 1 << 24
+"""Most bytes of one read. Asking for all at once would reserve that much memory, however short the file is."""
 _OPENERS: dict[str, Callable[[Path, str], Any]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
 READ_ERRORS = (OSError, EOFError, zlib.error, lzma.LZMAError)
 """Exceptions of `read_unpacked` for a file that is missing or damaged."""
@@ -27,8 +29,10 @@ def read_unpacked(path: Path, size: int) -> bytes:
     """Return at most `size` bytes of a file, after decompressing them."""
     blocks: list[bytes] = []
     with _OPENERS.get(path.suffix.lower(), open)(path, "rb") as stream:
-        # A single call would reserve memory for `size` bytes.
-        while size and (block := stream.read(min(size, 1 << 24))):
+        while size:
+            block = stream.read(min(size, _BLOCK_BYTES))
+            if not block:
+                break
             blocks.append(block)
             size -= len(block)
     return b"".join(blocks)

@@ -66,7 +66,7 @@ class ExampleFormat(NamedTuple):
     @property
     def dtype(self) -> np.dtype[Any]:
         """Type of the tensor."""
-        return FORMS[self.name][0]
+        return FORMS[self.name].dtype
 
     def __str__(self) -> str:
         shape = "x".join(map(str, self.shape))
@@ -74,9 +74,11 @@ class ExampleFormat(NamedTuple):
             if self.vocabulary == _BYTE_VALUES:
                 return f"texts of up to {shape} bytes"
             return f"texts of up to {shape} tokens from a vocabulary of {self.vocabulary:,}"
-        return {"vectors": f"vectors of {shape} values", "tokens": f"windows of {shape} tokens"}.get(
-            self.name, f"images of {shape}"
-        )
+        if self.name == "vectors":
+            return f"vectors of {shape} values"
+        if self.name == "tokens":
+            return f"windows of {shape} tokens"
+        return f"images of {shape}"
 
 
 class ImageEntry(Frozen):
@@ -145,11 +147,9 @@ class DatasetManifest(Frozen):
         """Form and shape of each example."""
         if self.image is not None:
             return ExampleFormat("images", (self.image.height, self.image.width, self.image.channels))
-        return (
-            ExampleFormat("vectors", (self.values,))
-            if self.values is not None
-            else ExampleFormat("tokens", (self.tokens or 0,), self.vocabulary or 0)
-        )
+        if self.values is not None:
+            return ExampleFormat("vectors", (self.values,))
+        return ExampleFormat("tokens", (self.tokens or 0,), self.vocabulary or 0)
 
     @property
     def has_windows(self) -> bool:
@@ -400,9 +400,11 @@ def write_labels(
     """
     before = dataset.manifest
     entries = [entry.model_copy(update={"label": labels.get(entry.id)}) for entry in before.images]
-    kept = [index for index, entry in enumerate(entries) if entry.label is not None or not drop_unlabelled]
-    known = before.classes or tuple(classes)
-    if unknown := sorted(set(labels.values()) - set(known)):
+    kept = list(range(len(entries)))
+    if drop_unlabelled:
+        kept = [index for index in kept if entries[index].label is not None]
+    class_names = before.classes or tuple(classes)
+    if unknown := sorted(set(labels.values()) - set(class_names)):
         raise DatasetError(
             f"{dataset.directory} has no class {unknown[0]!r}", hint="label its images with the dataset's own classes"
         )
@@ -411,7 +413,7 @@ def write_labels(
         # The new files have other names, because the old manifest needs the old ones until it is replaced.
         number = 1 + max(int(part.path.split("-")[1].split(".")[0]) for part in before.parts)
         parts = write_parts(dataset.directory, before.form, dataset.examples[np.array(kept)], number=number)
-    changed = {"classes": known, "images": tuple(entries[index] for index in kept), "parts": parts}
+    changed = {"classes": class_names, "images": tuple(entries[index] for index in kept), "parts": parts}
     write_manifest(dataset.directory / MANIFEST_NAME, DatasetManifest.model_validate({**dict(before), **changed}))
     for part in set(before.parts) - set(parts):
         (dataset.directory / part.path).unlink()

@@ -48,7 +48,8 @@ def decode(content: bytes, encoding: str | None = None) -> Decoded:
 
     Raises UnicodeError if the bytes are no such text, and LookupError if there is no such encoding.
     """
-    encoding = encoding or next((name for mark, name in _MARKS if content.startswith(mark)), None) or _utf_16(content)
+    if not encoding:
+        encoding = _marked_encoding(content) or _utf_16(content)
     decoded = Decoded(content.decode(encoding)) if encoding else _unicode_or_windows(content)
     text = decoded.text.removeprefix("\ufeff")
     if "\0" in text[:_PEEK_BYTES]:
@@ -81,8 +82,11 @@ def parse_toml(text: str) -> dict[str, Any]:
         content = tomllib.loads(text)
         level: list[Any] = [content]
         for _ in range(MAX_TOML_DEPTH):
-            values = [value for outer in level for value in (outer.values() if isinstance(outer, dict) else outer)]
-            if not (level := [value for value in values if isinstance(value, dict | list)]):
+            values: list[Any] = []
+            for outer in level:
+                values += outer.values() if isinstance(outer, dict) else outer
+            level = [value for value in values if isinstance(value, dict | list)]
+            if not level:
                 return content
     raise ValueError(f"it has more than {MAX_TOML_DEPTH} levels of tables and lists")
 
@@ -95,7 +99,12 @@ def read_short_text(path: Path, most_bytes: int) -> str:
     return ""
 
 
+def _marked_encoding(content: bytes) -> str | None:
+    return next((name for mark, name in _MARKS if content.startswith(mark)), None)
+
+
 def _unicode_or_windows(content: bytes) -> Decoded:
+    """Decode as UTF-8, also if a minority of the characters beyond ASCII are damaged, and otherwise as CP1252."""
     try:
         return Decoded(content.decode("utf-8"))
     except UnicodeDecodeError:
@@ -118,8 +127,12 @@ def _unicode_or_windows(content: bytes) -> Decoded:
 def _utf_16(content: bytes) -> str | None:
     """Return the byte order of UTF-16 without a mark. Every second byte of western text in UTF-16 is 0."""
     start = content[:_PEEK_BYTES]
-    even, odd = start[::2].count(0), start[1::2].count(0)
-    if not start or max(even, odd) * 4 < len(start) or min(even, odd) * 4 > max(even, odd):
+    even = start[::2].count(0)
+    odd = start[1::2].count(0)
+    # At least half of the characters must be western, and binary files have their zeros at both positions.
+    has_many_zeros = max(even, odd) * 4 >= len(start)
+    is_one_sided = min(even, odd) * 4 <= max(even, odd)
+    if not (start and has_many_zeros and is_one_sided):
         return None
     return "utf-16-le" if odd > even else "utf-16-be"
 

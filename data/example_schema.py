@@ -22,6 +22,10 @@ class ExampleSchema(Frozen):
 
     @model_validator(mode="after")
     def _has_its_size(self) -> Self:
-        if (self.image is None, self.tokens is None) != (self.kind != "images", self.kind == "images"):
+        if self.kind == "images":
+            is_valid = self.image is not None and self.tokens is None
+        else:
+            is_valid = self.tokens is not None and self.image is None
+        if not is_valid:
             raise ValueError("images have only the field image, and texts and windows only the field tokens")
         return self

@@ -25,6 +25,8 @@ from fedbus.data.wording import listed
 
 MAX_RANGE_RATIO = 10
 """Columns that are numbered alike have one scale unless the largest value is this many times that of most columns."""
+_ROUNDING = 1e-12
+"""A deviation below this share of the mean is a rounding error of a constant, and must not be divided by."""
 
 
 @dataclass(frozen=True)
@@ -67,9 +69,8 @@ class Examples:
         """Return the examples at the indices, without `skipped`."""
         chosen = list(indices)
         entries = [self.entries[index] for index in chosen]
-        return replace(
-            self, values=self.values[chosen], entries=entries, skipped=(), origin=self.origin and self.origin.at(chosen)
-        )
+        origin = self.origin.at(chosen) if self.origin else None
+        return replace(self, values=self.values[chosen], entries=entries, skipped=(), origin=origin)
 
     def divided(self, parts: Iterable[Iterable[int]]) -> list[Examples]:
         """Return the examples at the indices of each part. The first part lists the skipped rows."""
@@ -91,7 +92,8 @@ def standardise(parts: Sequence[Examples], scaling: Scaling | None = None) -> li
         raise PreparationError("only vectors can be standardised")
     if scaling is None or scaling.columns != parts[0].columns:
         scaling = _merged_scaling(_measure_scaling(parts[0]), scaling)
-    mean, deviation = np.array(scaling.mean), np.array(scaling.deviation)
+    mean = np.array(scaling.mean)
+    deviation = np.array(scaling.deviation)
     return [
         replace(part, values=((part.values - mean) / deviation).astype(np.float32), scaling=scaling) for part in parts
     ]
@@ -101,26 +103,33 @@ def _merged_scaling(measured: Scaling, earlier: Scaling | None) -> Scaling:
     """Return the earlier parameters of all values that have some, and the measured ones of the others."""
     if earlier is None:
         return measured
-    known = dict(zip(earlier.columns, zip(earlier.mean, earlier.deviation, strict=True), strict=False))
-    found = zip(measured.columns, measured.mean, measured.deviation, strict=True)
-    mean, deviation = zip(*(known.get(name, (mean, deviation)) for name, mean, deviation in found), strict=True)
+    earlier_by_name = dict(zip(earlier.columns, zip(earlier.mean, earlier.deviation, strict=True), strict=False))
+    measurements = zip(measured.columns, measured.mean, measured.deviation, strict=True)
+    mean, deviation = zip(
+        *(earlier_by_name.get(name, (mean, deviation)) for name, mean, deviation in measurements), strict=True
+    )
     return Scaling(mean=mean, deviation=deviation, columns=measured.columns)
 
 
 def _measure_scaling(examples: Examples) -> Scaling:
     """Return mean and standard deviation of each value."""
     values = examples.values
-    mean, deviation = values.mean(axis=0, dtype=np.float64), values.std(axis=0, dtype=np.float64)
+    mean = values.mean(axis=0, dtype=np.float64)
+    deviation = values.std(axis=0, dtype=np.float64)
     positions = {name: position for position, name in enumerate(examples.columns)}
     for group in series_of(examples.columns).values():
-        at = [positions[name] for name in group]
-        if np.abs(values[:, at]).max() <= MAX_RANGE_RATIO * np.median(np.abs(values[:, at]).max(axis=0)):
-            mean[at], deviation[at] = values[:, at].mean(dtype=np.float64), values[:, at].std(dtype=np.float64)
-    deviation[deviation < 1e-12 * np.maximum(1, np.abs(mean))] = 1
+        indices = [positions[name] for name in group]
+        series = values[:, indices]
+        largest_by_column = np.abs(series).max(axis=0)
+        if largest_by_column.max() <= MAX_RANGE_RATIO * np.median(largest_by_column):
+            mean[indices] = series.mean(dtype=np.float64)
+            deviation[indices] = series.std(dtype=np.float64)
+    deviation[deviation < _ROUNDING * np.maximum(1, np.abs(mean))] = 1
     if examples.table is not None:
-        for column, at_ in positions_of(examples.table.columns):
+        for column, span in positions_of(examples.table.columns):
             if isinstance(column, CategoryColumn | YesNoColumn):
-                mean[at_], deviation[at_] = 0, 1
+                mean[span] = 0
+                deviation[span] = 1
     return Scaling(mean=tuple(mean.tolist()), deviation=tuple(deviation.tolist()), columns=examples.columns)
 
 
@@ -132,8 +141,11 @@ def with_classes(parts: Sequence[Examples], classes: Sequence[str] | None = None
     Raises PreparationError if a label is not a class, if the tokens of a text are not exactly the classes, or if there
     are more than `MAX_CLASSES`. Raises ClassNamesError if a name is too long.
     """
-    labels = {entry.label for part in parts for entry in part.entries if entry.label is not None}
-    class_names = classes or next((part.classes for part in parts if part.classes), None) or sorted_names(labels)
+    labels: set[str] = set()
+    for part in parts:
+        labels |= {entry.label for entry in part.entries if entry.label is not None}
+    classes_of_parts = next((part.classes for part in parts if part.classes), None)
+    class_names = classes or classes_of_parts or sorted_names(labels)
     if unknown := sorted(labels.difference(class_names)):
         if_garbled = "" if "".join(unknown).isascii() else "; if their letters look wrong here, save the file as UTF-8"
         raise PreparationError(

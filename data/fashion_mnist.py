@@ -21,7 +21,8 @@ DEFAULT_SOURCE = Path("/usr/share/datasets/fashion-mnist")
 CLASSES = ("t-shirt", "trouser", "pullover", "dress", "coat", "sandal", "shirt", "sneaker", "bag", "ankle boot")
 _FILES = {"train": "train", "test": "t10k"}
 DIRECTORY = Path(__file__).parent / "fashion_mnist"
-USERS, HELD_OUT = DIRECTORY / "users", DIRECTORY / "held_out"
+USERS = DIRECTORY / "users"
+HELD_OUT = DIRECTORY / "held_out"
 NOTICE = "Fashion-MNIST, Copyright (c) 2017 Zalando SE, https://tech.zalando.com; MIT License"
 
 

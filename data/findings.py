@@ -1,4 +1,7 @@
-"""Describe a problem that the check of prepared data has found, in the form that datasets and runs store."""
+"""Describe a problem that the check of prepared data has found, in the form that datasets and runs store.
+
+The rules are in `checks/`. This module is separate so that reading a manifest does not import them.
+"""
 
 from __future__ import annotations
 

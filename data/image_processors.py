@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from math import inf, isfinite
 from types import MappingProxyType
-from typing import Any, Literal
+from typing import Any
 
 from PIL import Image
 
@@ -148,18 +148,20 @@ def steps_of(
         raise _unsupported_error(name, "makes something else than images of one size")
     if name == TIMM_PROCESSOR:
         return _timm_steps(settings, channels)
-    given = {key: value for key, value in settings.items() if value is not None}
-    if name == "ConvNextImageProcessor" and "shortest_edge" not in _size(given.get("size", 384), square=False):
+    stated = {key: value for key, value in settings.items() if value is not None}
+    if name == "ConvNextImageProcessor" and "shortest_edge" not in _size(stated.get("size", 384), square=False):
         # This class does not accept a height and width. Earlier versions of fedbus exported such settings, and meant
         # the processor without special rules.
-        name, given = PLAIN_PROCESSOR, {"resample": 3, **given}
+        name = PLAIN_PROCESSOR
+        stated = {"resample": 3, **stated}
     defaults = {**_BASE_SETTINGS, **_DEFAULTS[name]}
-    if model_size is not None and "size" in given and "crop_size" not in given:
+    if model_size is not None and "size" in stated and "crop_size" not in stated:
         defaults["crop_size"] = model_size
-    merged = {**defaults, **given}
+    merged = {**defaults, **stated}
     size, resizing = _RESIZINGS.get(name, _plain_resizing)(name, merged)
-    if model_size not in (None, size) and "size" not in given:
-        size, resizing = model_size, Resizing(resizing.resample)
+    if model_size not in (None, size) and "size" not in stated:
+        size = model_size
+        resizing = Resizing(resizing.resample)
     mean, std = _statistics(name, merged, channels)
     swaps = name == "PPLCNetImageProcessor" or bool(merged.get("do_flip_channel_order"))
     return ImageSteps(name, size, resizing, mean, std, swaps and channels > 1)
@@ -188,7 +190,9 @@ def _plain_resizing(name: str, settings: Settings) -> tuple[Sides | None, Resizi
             raise _unsupported_error(name, "makes images of varying shapes", fix)
         return crop, Resizing(resample, _pixels(size["shortest_edge"], "size"))
     whole = _sides(size, "size")
-    return crop or whole, Resizing(resample, whole=None if crop in (None, whole) else whole)
+    if crop in (None, whole):
+        return whole, Resizing(resample)
+    return crop, Resizing(resample, whole=whole)
 
 
 def _convnext_resizing(name: str, settings: Settings) -> tuple[Sides | None, Resizing]:
@@ -236,26 +240,31 @@ _RESIZINGS: Mapping[str, Callable[[str, Settings], tuple[Sides | None, Resizing]
 
 def _timm_steps(settings: Settings, channels: int) -> ImageSteps:
     """Return the steps of `timm.data.create_transform` for evaluation."""
-    chosen = settings.get("pretrained_cfg")
-    given = {key: value for key, value in chosen.items() if value} if isinstance(chosen, Mapping) else {}
-    sides = given.get("input_size", (3, 224, 224))
+    config = settings.get("pretrained_cfg")
+    if not isinstance(config, Mapping):
+        config = {}
+    stated = {key: value for key, value in config.items() if value}
+    sides = stated.get("input_size", (3, 224, 224))
     if not isinstance(sides, list | tuple) or len(sides) != 3:
         raise _invalid_error("input_size", sides)
-    height, width = size = _pixels(sides[1], "input_size"), _pixels(sides[2], "input_size")
-    resample = _TIMM_FILTERS.get(given.get("interpolation", "bicubic"))
-    share, mode = given.get("crop_pct", 0.875), given.get("crop_mode", "center")
+    height = _pixels(sides[1], "input_size")
+    width = _pixels(sides[2], "input_size")
+    size = height, width
+    resample = _TIMM_FILTERS.get(stated.get("interpolation", "bicubic"))
+    share = stated.get("crop_pct", 0.875)
+    mode = stated.get("crop_mode", "center")
     if resample is None or mode not in ("center", "squash") or (mode == "center" and height != width):
         fix = 'write "crop_mode": "squash" and "interpolation": "bicubic" into config.json'
         raise _unsupported_error(TIMM_PROCESSOR, "adds borders or uses an unknown filter here", fix)
     whole = _enlarged(height, share), _enlarged(width, share)
-    rounded: Literal["crop"] = "crop"
-    resizing = (
-        Resizing(resample, whole[0], rounded=rounded)
-        if mode == "center"
-        else Resizing(resample, whole=None if whole == size else whole, rounded=None if whole == size else rounded)
-    )
-    mean = _per_channel(given.get("mean", _IMAGENET["image_mean"]), channels)
-    std = _per_channel(given.get("std", _IMAGENET["image_std"]), channels, _MIN_STD)
+    if mode == "center":
+        resizing = Resizing(resample, whole[0], rounded="crop")
+    elif whole == size:
+        resizing = Resizing(resample)
+    else:
+        resizing = Resizing(resample, whole=whole, rounded="crop")
+    mean = _per_channel(stated.get("mean", _IMAGENET["image_mean"]), channels)
+    std = _per_channel(stated.get("std", _IMAGENET["image_std"]), channels, _MIN_STD)
     return ImageSteps(TIMM_PROCESSOR, size, resizing, mean, std)
 
 

@@ -46,6 +46,8 @@ NIID_MINIMUM = 10
 """Smallest number of examples of a user in ``niid_dirichlet``, as in NIID-Bench."""
 _MAX_DRAWS = 500
 """Draws after which ``niid_dirichlet`` gives up. They take about a second for 100 users and ten classes."""
+_MIN_CONCENTRATION = 1e-6
+"""Smallest parameter of a Dirichlet draw, which needs positive ones. At this size, one share already takes all."""
 
 
 def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed: int) -> Partition:
@@ -62,8 +64,10 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
     """
     mix, plus, unequal = scheme.partition("+")
     name, _, argument = mix.partition(":")
-    count, labels = len(dataset), dataset.labels
-    if name in _CLASS_SCHEMES and (missing := dataset.without_label()):
+    count = len(dataset)
+    labels = dataset.labels
+    missing = dataset.without_label() if name in _CLASS_SCHEMES else []
+    if missing:
         raise PartitionError(
             f"a partition by class needs a label for every example; these have none: {some_of(missing)}",
             hint=_LABELS_HINT,
@@ -130,7 +134,7 @@ def dirichlet(labels: NDArray[np.int64], sizes: Sequence[int], *, alpha: float, 
     prior = np.array([len(pool) for pool in pools], dtype=np.float64) / len(labels)
     partition: Partition = []
     for size in sizes:
-        mix = generator.dirichlet(np.maximum(alpha * prior * len(pools), 1e-6))
+        mix = generator.dirichlet(np.maximum(alpha * prior * len(pools), _MIN_CONCENTRATION))
         chosen = []
         for _ in range(size):
             left = np.array([len(pool) for pool in pools], dtype=np.float64)
@@ -154,27 +158,35 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
     check_mean(per_user)
     generator = np.random.default_rng(seed)
     members = _draw_members(labels, users * per_user, generator)
-    ends = [np.cumsum(generator.dirichlet(np.full(users, max(alpha, 1e-6)))) * len(own) for own in members]
-    partition, drawn = (
-        _deal_classes(members, [np.rint(own[:-1]).astype(np.int64) for own in ends], users),
-        sum(map(len, members)),
-    )
+    cuts = []
+    for indices in members:
+        shares = generator.dirichlet(np.full(users, max(alpha, _MIN_CONCENTRATION)))
+        ends = np.cumsum(shares) * len(indices)
+        cuts.append(np.rint(ends[:-1]).astype(np.int64))
+    partition = _deal_classes(members, cuts, users)
+    drawn = sum(map(len, members))
     excess = sum(max(0, len(owned) - MAX_IMAGES_PER_USER) for owned in partition)
     if excess > MAX_MOVED_SHARE * drawn:
         raise PartitionError(
             f"{excess} of {drawn} examples exceed the maximum of {MAX_IMAGES_PER_USER} per user",
             hint="use fewer examples per user, or more users",
         )
+    _move_into_bounds(partition)
+    return partition
+
+
+def _move_into_bounds(partition: Partition) -> None:
+    """Move examples from the largest users to the smallest, until each has 1 to `MAX_IMAGES_PER_USER`."""
     largest = [(-len(owned), user) for user, owned in enumerate(partition)]
     smallest = [(len(owned), user) for user, owned in enumerate(partition)]
     heapify(largest)
     heapify(smallest)
     while smallest[0][0] == 0 or -largest[0][0] > MAX_IMAGES_PER_USER:
-        (negative_size, giver), (size, receiver) = largest[0], smallest[0]
+        negative_size, giver = largest[0]
+        size, receiver = smallest[0]
         partition[receiver].append(partition[giver].pop())
         heapreplace(largest, (negative_size + 1, giver))
         heapreplace(smallest, (size + 1, receiver))
-    return partition
 
 
 def pathological(labels: NDArray[np.int64], sizes: Sequence[int], *, classes: int, seed: int) -> Partition:
@@ -230,7 +242,7 @@ def hsu(labels: NDArray[np.int64], sizes: list[int], *, alpha: float, seed: int)
     generator = np.random.default_rng(seed)
     pools = _shuffled_pools(labels, generator)
     left = np.array([len(pool) for pool in pools])
-    concentrations = np.maximum(alpha * left / len(labels), 1e-6)
+    concentrations = np.maximum(alpha * left / len(labels), _MIN_CONCENTRATION)
     partition: Partition = []
     for size in sizes:
         mix = generator.dirichlet(concentrations)
@@ -273,7 +285,7 @@ def niid_dirichlet(labels: NDArray[np.int64], users: int, per_user: int, *, alph
             hint="use a larger alpha, more examples per user or fewer users",
         )
     _check_largest(int(counts.max()))
-    return _deal_classes(members, [own[:-1] for own in ends], users)
+    return _deal_classes(members, [class_ends[:-1] for class_ends in ends], users)
 
 
 def label_quantity(labels: NDArray[np.int64], users: int, per_user: int, *, classes: int, seed: int) -> Partition:
@@ -290,15 +302,15 @@ def label_quantity(labels: NDArray[np.int64], users: int, per_user: int, *, clas
     members = _draw_members(labels, users * per_user, generator)
     if not 1 <= classes <= len(members):
         raise PartitionError(f"users cannot have {classes} of {len(members)} classes")
-    owners: list[list[int]] = [[] for _ in members]
+    users_by_class: list[list[int]] = [[] for _ in members]
     for user in range(users):
         first = user % len(members)
         others = np.delete(np.arange(len(members)), first)
         for label in (first, *generator.choice(others, classes - 1, replace=False).tolist()):
-            owners[label].append(user)
+            users_by_class[label].append(user)
     partition: Partition = [[] for _ in range(users)]
-    for own, indices in zip(owners, members, strict=True):
-        for user, part in zip(own, np.array_split(indices, max(1, len(own))), strict=False):
+    for class_users, indices in zip(users_by_class, members, strict=True):
+        for user, part in zip(class_users, np.array_split(indices, max(1, len(class_users))), strict=False):
             partition[user].extend(part.tolist())
     _check_largest(max(map(len, partition)))
     if not all(partition):
@@ -314,7 +326,8 @@ def by_user(dataset: Dataset, *, owners_per_user: int = 1) -> Partition:
     if owners_per_user < 1:
         raise PartitionError(f"a user needs at least one owner, not {owners_per_user}")
     entries = dataset.manifest.images
-    if unowned := next((entry for entry in entries if entry.user is None), None):
+    unowned = next((entry for entry in entries if entry.user is None), None)
+    if unowned:
         raise PartitionError(
             f"{unowned.source} has no owner in the dataset", hint="prepare it with --user COLUMN, or use iid"
         )
@@ -328,7 +341,8 @@ def by_folder(sources: Sequence[str]) -> Partition:
     Raises PartitionError if the path of a source has no folder.
     """
     paths = [PurePosixPath(source).parts for source in sources]
-    if loose := [source for source, parts in zip(sources, paths, strict=True) if len(parts) < 2]:
+    loose = [source for source, parts in zip(sources, paths, strict=True) if len(parts) < 2]
+    if loose:
         raise PartitionError(f"{loose[0]!r} is not in a folder", hint="put the images of each user into one folder")
     return _by_name(parts[0] for parts in paths)
 
@@ -385,7 +399,8 @@ def _deal(indices: Iterable[int], sizes: Sequence[int]) -> Partition:
 
 def _equal_parts(size: int, count: int) -> list[int]:
     """Split `size` into `count` whole numbers. The first ones are larger by one if `count` does not divide `size`."""
-    return [size // count + (index < size % count) for index in range(count)]
+    smaller, remainder = divmod(size, count)
+    return [smaller + 1] * remainder + [smaller] * (count - remainder)
 
 
 def _check_alpha(alpha: float) -> None:
@@ -406,22 +421,23 @@ def _balanced_ends(
     """Return where each user's part of each class ends, int64 [classes, users]."""
     counts = np.zeros(users, dtype=np.int64)
     ends = np.zeros((len(members), users), dtype=np.int64)
-    for own, indices in zip(ends, members, strict=True):
-        shares = generator.dirichlet(np.full(users, max(alpha, 1e-6))) * (counts < average)
+    for class_ends, indices in zip(ends, members, strict=True):
+        shares = generator.dirichlet(np.full(users, max(alpha, _MIN_CONCENTRATION)))
+        shares[counts >= average] = 0
         if shares.sum() <= 0:
             # With a tiny alpha, the only users with a share may be those who get nothing more.
             shares = (counts < average).astype(np.float64)
-        own[:] = np.cumsum(shares / shares.sum()) * len(indices)
-        own[-1] = len(indices)
-        counts += np.diff(own, prepend=0)
+        class_ends[:] = np.cumsum(shares / shares.sum()) * len(indices)
+        class_ends[-1] = len(indices)
+        counts += np.diff(class_ends, prepend=0)
     return ends
 
 
 def _deal_classes(members: list[NDArray[np.int64]], ends: list[NDArray[np.int64]], users: int) -> Partition:
     """Cut the examples of each class at the given ends, and return the examples of each user."""
     partition: Partition = [[] for _ in range(users)]
-    for indices, own in zip(members, ends, strict=True):
-        for chosen, part in zip(partition, np.split(indices, own), strict=True):
+    for indices, class_ends in zip(members, ends, strict=True):
+        for chosen, part in zip(partition, np.split(indices, class_ends), strict=True):
             chosen.extend(part.tolist())
     return partition
 

@@ -84,7 +84,8 @@ def _within_bounds(weights: NDArray[np.float64], total: int) -> NDArray[np.int64
     """
     # With a positive weight, even the smallest number can grow when all others are at their bound.
     weights = np.maximum(weights / weights.max(), 1e-12)
-    low, high = 0.0, MAX_IMAGES_PER_USER / float(weights.min())
+    low = 0.0
+    high = MAX_IMAGES_PER_USER / float(weights.min())
     # Find the scale factor by bisection. The sum grows with it.
     while low < (factor := (low + high) / 2) < high:
         if np.clip(weights * factor, 1, MAX_IMAGES_PER_USER).sum() < total:

@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -74,26 +74,40 @@ class Splitter:
         if len(order) < 2:
             raise PreparationError(f"{len(order)} examples cannot be split")
         if self.latest is not None:
-            times = _places(users, labels) if self.latest == ROW else _times(origin, self.latest)
-            # Examples of one time stay together. Those without a time are for training.
-            steps, counts = np.unique(times[~np.isnan(times)], return_counts=True)
-            if len(steps) < 2:
-                raise PreparationError(f"all examples have the same {self.latest}", hint="correct --latest")
-            later = counts.sum() - counts.cumsum()[:-1]
-            is_late = (times > steps[np.abs(later - self.share * len(order)).argmin()]).tolist()
-            known = f"; users can be in both parts, {_LEAK_WARNING}" if any(users) else ""
-            each = " (within each user or sorted class, if any)" if self.latest == ROW else ""
-            self.note(f"held out the latest {np.mean(is_late):.0%} of the examples, by {self.latest}{each}{known}")
-            return [at for at in order if not is_late[at]], [at for at in order if is_late[at]]
+            return self._hold_out_latest(order, users, labels, origin)
         owners = owners_of(users) if any(users) else []
-        if held := self.held_out_users(counts_of(owners, labels) if owners else {}):
-            return [at for at in order if owners[at] not in held], [at for at in order if owners[at] in held]
+        counts = counts_of(owners, labels) if owners else {}
+        if held := self.held_out_users(counts):
+            return _divided(order, [owner in held for owner in owners])
         drawn = min(max(round(len(order) * self.share), 1), len(order) - 1)
-        training, held_out = order[drawn:], order[:drawn]
+        training = order[drawn:]
+        held_out = order[:drawn]
         _keep_small_classes_in_proportion(held_out, training, labels)
         _add_missing_classes(training, held_out, labels)
         _add_missing_classes(held_out, training, labels)
         return training, held_out
+
+    def _hold_out_latest(
+        self, order: list[int], users: Sequence[str | None], labels: Sequence[str | None], origin: Origin | None
+    ) -> tuple[list[int], list[int]]:
+        """Cut at the time that comes closest to the share. Examples without a time are for training."""
+        assert self.latest is not None
+        assert self.share is not None
+        times = _places(users, labels) if self.latest == ROW else _times(origin, self.latest)
+        # Examples of one time stay together.
+        steps, counts = np.unique(times[~np.isnan(times)], return_counts=True)
+        if len(steps) < 2:
+            raise PreparationError(f"all examples have the same {self.latest}", hint="correct --latest")
+        examples_after_step = counts.sum() - counts.cumsum()[:-1]
+        last_training_time = steps[np.abs(examples_after_step - self.share * len(order)).argmin()]
+        is_late = (times > last_training_time).tolist()
+        sentence = f"held out the latest {np.mean(is_late):.0%} of the examples, by {self.latest}"
+        if self.latest == ROW:
+            sentence += " (within each user or sorted class, if any)"
+        if any(users):
+            sentence += f"; users can be in both parts, {_LEAK_WARNING}"
+        self.note(sentence)
+        return _divided(order, is_late)
 
     def held_out_users(self, counts: Mapping[Owner, Counts]) -> set[Owner]:
         """Return the users to hold out. Return an empty set if the examples of each user are to be split instead.
@@ -113,7 +127,7 @@ class Splitter:
             self.note(f"{both}; --split by-user holds out whole users")
         elif self.split is None and users < MIN_USERS:
             self.note(f"there are only {users} users, and {both}; --split by-user holds out whole users anyway")
-        elif held := _choose(counts, self.share, self.seed):
+        elif held := choose_owners(counts, self.share, self.seed):
             self._describe(counts, held, users)
             return held
         else:
@@ -125,15 +139,24 @@ class Splitter:
 
     def _describe(self, counts: Mapping[Owner, Counts], held: set[Owner], users: int) -> None:
         names = sorted(owner for owner in held if isinstance(owner, str))
-        totals, found = total_of(counts.values()), total_of(counts[owner] for owner in held)
+        totals = total_of(counts.values())
+        held_counts = total_of(counts[owner] for owner in held)
+        share = held_counts.total() / totals.total()
         self.note(
-            f"held out {len(names):,} of {users:,} users with all their examples, {found.total() / totals.total():.0%} "
+            f"held out {len(names):,} of {users:,} users with all their examples, {share:.0%} "
             f"of the data: {some_of(names) or 'none'}; --split within-users holds out examples of every user instead"
         )
-        if missing := sorted(label for label in totals.keys() - found.keys() if label is not None):
+        missing = sorted(label for label in totals.keys() - held_counts.keys() if label is not None)
+        if missing:
             self.note(f"too few users have these classes to hold out one of them: {some_of(missing)}")
         if len(counts) > users:
             self.note(f"examples without a user ({len(counts) - users:,}) were split at random")
+
+
+def _divided(order: Sequence[int], is_held_out: Sequence[bool]) -> tuple[list[int], list[int]]:
+    training = [index for index in order if not is_held_out[index]]
+    held_out = [index for index in order if is_held_out[index]]
+    return training, held_out
 
 
 def _times(origin: Origin | None, column: str) -> NDArray[np.float64]:
@@ -154,10 +177,11 @@ def _times(origin: Origin | None, column: str) -> NDArray[np.float64]:
 def _places(users: Sequence[str | None], labels: Sequence[str | None]) -> NDArray[np.float64]:
     """Return the place of each example in its series, from 0 to 1. Sorted classes are separate series of a user."""
     pairs = list(zip(users, labels, strict=True))
-    is_sorted = sum(1 for _ in groupby(pairs)) < 2 * len(set(pairs))
+    runs = sum(1 for _ in groupby(pairs))
+    is_sorted = runs < 2 * len(set(pairs))
     series: defaultdict[Hashable, list[int]] = defaultdict(list)
-    for at, key in enumerate(pairs if is_sorted else users):
-        series[key].append(at)
+    for index, key in enumerate(pairs if is_sorted else users):
+        series[key].append(index)
     places = np.empty(len(pairs))
     for rows in series.values():
         places[rows] = (np.arange(len(rows)) + 0.5) / len(rows)
@@ -169,9 +193,16 @@ def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) 
 
     It is a random one, so that the parts keep their shares. Raises PreparationError if a part becomes empty.
     """
-    places = [(key, part, at) for part, own in enumerate(keys) for at, key in enumerate(own)]
-    kept = {places[at][0]: places[at][1:] for at in np.random.default_rng([seed, 1]).permutation(len(places))}
-    indices = [sorted(at for own, at in kept.values() if own == part) for part in range(len(keys))]
+    places = [(key, part, index) for part, part_keys in enumerate(keys) for index, key in enumerate(part_keys)]
+    kept = {}
+    for drawn in np.random.default_rng([seed, 1]).permutation(len(places)):
+        key, part, index = places[drawn]
+        kept[key] = part, index
+    indices: list[list[int]] = [[] for _ in keys]
+    for part, index in kept.values():
+        indices[part].append(index)
+    for part_indices in indices:
+        part_indices.sort()
     if not all(indices):
         raise PreparationError(f"only {len(kept)} examples are distinct, too few to split", hint="add more examples")
     note(f"left out {count_of(len(places) - len(kept), 'repeated example')}")
@@ -210,8 +241,8 @@ def counts_of(owners: Iterable[Owner], labels: Iterable[str | None]) -> dict[Own
 def total_of(counts: Iterable[Counts]) -> Counts:
     """Add up the counts of several owners."""
     total: Counts = Counter()
-    for each in counts:
-        total.update(each)
+    for owner_counts in counts:
+        total.update(owner_counts)
     return total
 
 
@@ -223,13 +254,17 @@ def folds_of(counts: Mapping[Owner, Counts], folds: int, seed: int) -> list[set[
     """
     totals = total_of(counts.values())
     column = {label: index for index, label in enumerate(totals)}
-    shares, sizes = np.zeros((folds, len(totals))), np.zeros(folds)
+    shares = np.zeros((folds, len(totals)))
+    sizes = np.zeros(folds)
     groups: list[set[Owner]] = [set() for _ in range(folds)]
     for owner in sorted(_shuffled(counts, np.random.default_rng(seed)), key=lambda owner: -counts[owner].total()):
-        at, own = [column[label] for label in counts[owner]], np.array(list(counts[owner].values()))
-        fold = int(np.lexsort((sizes, shares[:, at] @ own))[0])
-        shares[fold, at] += own / [totals[label] for label in counts[owner]]
-        sizes[fold] += own.sum()
+        columns = [column[label] for label in counts[owner]]
+        examples = np.array(list(counts[owner].values()))
+        overlaps = shares[:, columns] @ examples
+        # The last key of lexsort comes first, so the size only breaks ties.
+        fold = int(np.lexsort((sizes, overlaps))[0])
+        shares[fold, columns] += examples / [totals[label] for label in counts[owner]]
+        sizes[fold] += examples.sum()
         groups[fold].add(owner)
     return groups
 
@@ -239,17 +274,23 @@ def _keep_small_classes_in_proportion(held_out: list[int], training: list[int], 
 
     By chance alone, a fifth of 50 examples would be anything from 5 to 15.
     """
-    totals, share = Counter(labels), len(held_out) / len(labels)
+    totals = Counter(labels)
+    share = len(held_out) / len(labels)
     limit = SMALL_CLASS_SHARE * max(totals.values())
-    small = [label for label, count in totals.items() if label is not None and TINY_CLASS_SIZE < count < limit]
-    found = Counter(labels[at] for at in held_out)
-    surplus = {label: int(found[label] - share * totals[label]) for label in small}
+    small = [label for label, count in totals.items() if TINY_CLASS_SIZE < count < limit]
+    held_counts = Counter(labels[index] for index in held_out)
+    surplus = {label: int(held_counts[label] - share * totals[label]) for label in small if label is not None}
+    # A surplus leaves the held-out part, and then a deficit leaves the training part, in exchange for frequent classes.
     for part, other, sign in ((held_out, training, 1), (training, held_out, -1)):
-        frequent = (place for place, at in enumerate(other) if totals[labels[at]] >= limit)
-        for place, at in enumerate(part):
-            label = labels[at]
-            if label in surplus and sign * surplus[label] > 0 and (freed := next(frequent, None)) is not None:
-                part[place], other[freed] = other[freed], at
+        frequent = (place for place, index in enumerate(other) if totals[labels[index]] >= limit)
+        for place, index in enumerate(part):
+            label = labels[index]
+            if label is None or label not in surplus or sign * surplus[label] <= 0:
+                continue
+            freed = next(frequent, None)
+            if freed is not None:
+                part[place] = other[freed]
+                other[freed] = index
                 surplus[label] -= sign
 
 
@@ -259,34 +300,46 @@ def _add_missing_classes(part: list[int], other: list[int], labels: Sequence[str
     A class stays missing if its share of the part is less than half an example. Many small classes would otherwise
     displace the frequent ones.
     """
-    totals, share = Counter(labels), len(part) / len(labels)
+    totals = Counter(labels)
+    share = len(part) / len(labels)
     places: defaultdict[str | None, list[int]] = defaultdict(list)
-    for place, at in enumerate(part):
-        places[labels[at]].append(place)
-    for place, at in enumerate(other):
-        label = labels[at]
+    for place, index in enumerate(part):
+        places[labels[index]].append(place)
+    for place, index in enumerate(other):
+        label = labels[index]
         if label is None or label in places or totals[label] <= TINY_CLASS_SIZE or totals[label] * share < 0.5:
             continue
         spare = [name for name in places if len(places[name]) > 1]
         if not spare:
             return
-        freed = places[max(spare, key=lambda name: len(places[name]) - totals[name] * share)].pop()
-        part[freed], other[place] = at, part[freed]
+        most_overrepresented = max(spare, key=lambda name: len(places[name]) - totals[name] * share)
+        freed = places[most_overrepresented].pop()
+        part[freed], other[place] = index, part[freed]
         places[label].append(freed)
 
 
-def _choose(counts: Mapping[Owner, Counts], share: float, seed: int) -> set[Owner]:
-    """Return random owners who have about `share` of each class, or none if each has a class alone."""
-    totals, generator = total_of(counts.values()), np.random.default_rng(seed)
-    draws: list[tuple[int, float, set[Owner]]] = []
+class _Attempt(NamedTuple):
+    """A choice of owners, the number of classes that they lack, and the relative error of their size."""
+
+    owners: set[Owner]
+    missing_classes: int
+    size_error: float
+
+
+def choose_owners(counts: Mapping[Owner, Counts], share: float, seed: int) -> set[Owner]:
+    """Return random owners who have about `share` of each class, or none if each is the only one with some class."""
+    totals = total_of(counts.values())
+    generator = np.random.default_rng(seed)
+    attempts = []
     for _ in range(_MAX_DRAWS):
-        held, found = _draw(_shuffled(counts, generator), counts, totals, share)
-        missing = len(totals.keys() - found.keys() - {None})
-        distance = abs(found.total() / (share * totals.total()) - 1)
-        if not held or (not missing and distance <= _SIZE_TOLERANCE):
+        held, held_counts = _draw(_shuffled(counts, generator), counts, totals, share)
+        missing = len(totals.keys() - held_counts.keys() - {None})
+        size_error = abs(held_counts.total() / (share * totals.total()) - 1)
+        is_good = not missing and size_error <= _SIZE_TOLERANCE
+        if is_good or not held:
             return held
-        draws.append((missing, distance, held))
-    return min(draws, key=lambda draw: draw[:2])[2]
+        attempts.append(_Attempt(held, missing, size_error))
+    return min(attempts, key=lambda attempt: (attempt.missing_classes, attempt.size_error)).owners
 
 
 def _draw(
@@ -294,37 +347,50 @@ def _draw(
 ) -> tuple[set[Owner], Counts]:
     """Take owners in this order as long as they improve the held-out part. Return them and their counts."""
     held: set[Owner] = set()
-    found: Counts = Counter()
-    wanted, most = share * totals.total(), (1 + share) / 2
+    taken: Counts = Counter()
+    wanted = share * totals.total()
+    # Training keeps at least half of its intended share of each class.
+    usual_limit = (1 + share) / 2
     classes = totals.keys() - {None}
 
-    def take(is_wanted: Callable[[Counts], bool], *, limit: float = most) -> None:
+    def take(is_wanted: Callable[[Counts], bool], *, limit: float = usual_limit) -> None:
         """Take the owners that are wanted, if less than `limit` of each class is then held out."""
         for owner in order:
-            own = counts[owner]
-            if owner in held or not is_wanted(own) or found.total() + own.total() >= limit * totals.total():
+            added = counts[owner]
+            if owner in held or not is_wanted(added) or taken.total() + added.total() >= limit * totals.total():
                 continue
-            if all(found[label] + count < limit * totals[label] for label, count in own.items() if label is not None):
+            if all(taken[label] + count < limit * totals[label] for label, count in added.items() if label is not None):
                 held.add(owner)
-                found.update(own)
+                taken.update(added)
 
-    def evens_classes(own: Counts) -> bool:
+    def evens_classes(added: Counts) -> bool:
         # The squared differences from the wanted counts become smaller, each divided by the size of its class.
-        return sum(count * ((found[label] + count / 2) / totals[label] - share) for label, count in own.items()) < 0
+        return sum(count * ((taken[label] + count / 2) / totals[label] - share) for label, count in added.items()) < 0
 
-    def adds_class(own: Counts) -> bool:
-        return any(label in classes and label not in found for label in own)
+    def adds_class(added: Counts) -> bool:
+        return any(label in classes and label not in taken for label in added)
+
+    def adds_class_within_twice_the_size(added: Counts) -> bool:
+        return adds_class(added) and taken.total() + added.total() <= 2 * wanted
+
+    def approaches_size(added: Counts) -> bool:
+        return taken.total() + added.total() / 2 < wanted
+
+    def is_essential(added: Counts) -> bool:
+        # An evaluation needs an example, and two classes, even if the held-out part becomes large.
+        if not held:
+            return True
+        return adds_class(added) and len(taken.keys() & classes) < 2
 
     take(evens_classes)
-    take(lambda own: adds_class(own) and found.total() + own.total() <= 2 * wanted)
-    take(lambda own: found.total() + own.total() / 2 < wanted)
-    # An evaluation needs an example, and two classes, even if the held-out part becomes large.
-    for limit in (most, 1):
-        take(lambda own: not held or (adds_class(own) and len(found.keys() & classes) < 2), limit=limit)
-    return held, found
+    take(adds_class_within_twice_the_size)
+    take(approaches_size)
+    take(is_essential)
+    take(is_essential, limit=1)
+    return held, taken
 
 
 def _shuffled(owners: Iterable[Owner], generator: np.random.Generator) -> list[Owner]:
     """Return the owners in a random order that does not depend on the order of the rows."""
-    known = sorted(owners, key=repr)
-    return [known[index] for index in generator.permutation(len(known))]
+    by_name = sorted(owners, key=repr)
+    return [by_name[index] for index in generator.permutation(len(by_name))]

@@ -44,7 +44,7 @@ _LENGTH_STEP = 16
 _MEASURED_TEXTS = 1_000
 """Number of texts whose length is measured."""
 VOCABULARIES = ("vocab.txt", "vocab.json")
-"""Names of the files with the tokens of such a model. Without one, transformers makes a tokenizer that has no words."""
+"""Files with the tokens of a model that lacks `tokenizer.json`. Without one, transformers makes an empty tokenizer."""
 
 
 class Tokenizer(NamedTuple):

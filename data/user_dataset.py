@@ -5,7 +5,7 @@ Events call such an object a shard.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,12 +23,22 @@ MAX_CHANNELS = 4
 TENSOR_ERRORS = (SafetensorError, ValueError, KeyError, TypeError, AttributeError)
 """Exceptions of safetensors for malformed bytes, and for types that numpy lacks (bfloat16, float8)."""
 _LABELS = "labels"
-FORMS: dict[str, tuple[np.dtype[Any], int, str]] = {
-    "images": (np.dtype(np.uint8), 4, "[n, height, width, channels]"),
-    "vectors": (np.dtype(np.float32), 2, "[n, values]"),
-    "tokens": (np.dtype(np.int32), 2, "[n, tokens]"),
+
+
+class Form(NamedTuple):
+    """The tensor of one form of examples: its type, its number of axes, and its shape as error messages show it."""
+
+    dtype: np.dtype[Any]
+    axes: int
+    shape: str
+
+
+FORMS = {
+    "images": Form(np.dtype(np.uint8), 4, "[n, height, width, channels]"),
+    "vectors": Form(np.dtype(np.float32), 2, "[n, values]"),
+    "tokens": Form(np.dtype(np.int32), 2, "[n, tokens]"),
 }
-"""Forms of examples by the name of their tensor: its type, number of axes, and shape as error messages show it."""
+"""Forms of examples by the name of their tensor."""
 
 
 def form_name(examples: NDArray[Any]) -> str:
@@ -36,7 +46,10 @@ def form_name(examples: NDArray[Any]) -> str:
 
     Unknown arrays count as `images`. Later checks reject them with a message about images.
     """
-    return next((name for name, form in FORMS.items() if (examples.dtype, examples.ndim) == form[:2]), "images")
+    for name, form in FORMS.items():
+        if examples.dtype == form.dtype and examples.ndim == form.axes:
+            return name
+    return "images"
 
 
 def encode_examples(examples: NDArray[Any], labels: NDArray[np.int64] | None = None) -> bytes:
@@ -69,7 +82,8 @@ def decode_examples(content: bytes, name: str | None = "images") -> tuple[NDArra
         tensors = load(content)
     except TENSOR_ERRORS as error:
         raise UserDatasetError(f"not a valid safetensors object: {error}") from error
-    name = name or next((form for form in FORMS if form in tensors), "images")
+    if not name:
+        name = next((form for form in FORMS if form in tensors), "images")
     _check(name, tensors)
     return tensors[name], tensors.get(_LABELS)
 
@@ -77,7 +91,8 @@ def decode_examples(content: bytes, name: str | None = "images") -> tuple[NDArra
 def _check(name: str, tensors: dict[str, NDArray[Any]]) -> None:
     if name not in tensors or not tensors.keys() <= {name, _LABELS}:
         raise UserDatasetError(f"expected the tensors {name} and optionally labels, found {sorted(tensors)[:5]}")
-    examples, labels = tensors[name], tensors.get(_LABELS)
+    examples = tensors[name]
+    labels = tensors.get(_LABELS)
     dtype, axes, shape = FORMS[name]
     if examples.dtype != dtype or examples.ndim != axes or not examples.size:
         raise UserDatasetError(f"{name} must be {dtype} {shape}, not {examples.dtype} {examples.shape}")

@@ -52,7 +52,8 @@ class Levels(NamedTuple):
 
     def merge(self, other: Levels) -> Levels:
         """Return the levels of the images of both."""
-        lowest, highest = min(self.lowest, other.lowest), max(self.highest, other.highest)
+        lowest = min(self.lowest, other.lowest)
+        highest = max(self.highest, other.highest)
         return Levels(lowest, highest, self.whole and other.whole)
 
     def range(self) -> GreyRange:
@@ -203,8 +204,12 @@ def _eight_bits(image: Image.Image, grey_range: Callable[[], GreyRange] | None) 
         image = _scaled_to_eight_bits(image, _levels_of(image).range() if grey_range is None else grey_range())
     if (factor := _reduction(image)) > 1:
         # The colours of a palette have no averages.
-        mode = "RGBA" if _has_transparency(image) else "L" if image.mode in ("1", "L") else "RGB"
-        image = (image if image.mode == mode else image.convert(mode)).reduce(factor)
+        mode = "L" if image.mode in ("1", "L") else "RGB"
+        if _has_transparency(image):
+            mode = "RGBA"
+        if image.mode != mode:
+            image = image.convert(mode)
+        image = image.reduce(factor)
     return image
 
 
@@ -233,14 +238,17 @@ def placement(
 
     `size` is the width and height of the image.
     """
-    half = round if resizing.rounded == "crop" else floor
+    round_margin = round if resizing.rounded == "crop" else floor
     if resizing.shortest_edge is not None:
-        edge, short = resizing.shortest_edge, min(size)
-        along = round if resizing.rounded == "edge" else floor
-        width, height = (along(edge * side / short) for side in size)
+        edge = resizing.shortest_edge
+        short = min(size)
+        round_side = round if resizing.rounded == "edge" else floor
+        width, height = (round_side(edge * side / short) for side in size)
     else:
         height, width = resizing.whole or (target.height, target.width)
-    return (width, height), (half((width - target.width) / 2), half((height - target.height) / 2))
+    left = round_margin((width - target.width) / 2)
+    top = round_margin((height - target.height) / 2)
+    return (width, height), (left, top)
 
 
 def _with_channels(image: Image.Image, channels: int) -> Image.Image:

@@ -188,15 +188,17 @@ def _clusters(images: Sequence[_Fingerprint], distance: int) -> list[list[_Finge
     clusters: dict[int, list[_Fingerprint]] = {}
     for index, image in enumerate(images):
         clusters.setdefault(root(index), []).append(image)
-    groups = [sorted(members, key=lambda image: image.order) for members in clusters.values() if len(members) > 1]
+    groups = [members for members in clusters.values() if len(members) > 1]
+    for members in groups:
+        members.sort(key=lambda image: image.order)
     return sorted(groups, key=lambda members: members[0].order)
 
 
 def _pairs(images: Sequence[_Fingerprint], distance: int) -> Iterator[tuple[int, int]]:
     """Yield the indices of pairs of duplicates, enough to connect all images of each group."""
     first_of: dict[str, int] = {}
-    for index, each in enumerate(images):
-        earlier = first_of.setdefault(each.image.sha256, index)
+    for index, fingerprint in enumerate(images):
+        earlier = first_of.setdefault(fingerprint.image.sha256, index)
         if earlier != index:
             yield earlier, index
     # Each exact copy is now connected with the first one, so only the first ones need to be compared with each other.
@@ -214,7 +216,8 @@ def _near_pairs(
     block = slice(start, start + _BLOCK_IMAGES)
     close = np.bitwise_count(bits[block, None] ^ bits[None, start:]) <= distance
     for row, column in zip(*np.nonzero(close), strict=True):
-        first, second = start + row, start + column
+        first = start + row
+        second = start + column
         if first < second and np.abs(colours[first] - colours[second]).max() <= _COLOUR_DISTANCE:
             yield int(indices[first]), int(indices[second])
 
@@ -222,7 +225,9 @@ def _near_pairs(
 def _group(members: Sequence[_Fingerprint]) -> DuplicateGroup:
     kept = members[0].bits
     return DuplicateGroup(
-        kind="exact" if len({each.image.sha256 for each in members}) == 1 else "near",
-        across=len({each.folder for each in members}) > 1,
-        images=tuple(each.image.model_copy(update={"distance": (each.bits ^ kept).bit_count()}) for each in members),
+        kind="exact" if len({member.image.sha256 for member in members}) == 1 else "near",
+        across=len({member.folder for member in members}) > 1,
+        images=tuple(
+            member.image.model_copy(update={"distance": (member.bits ^ kept).bit_count()}) for member in members
+        ),
     )

@@ -46,6 +46,8 @@ of the time for 100,000 images. A crash loses a twentieth of the images, or `FLU
 PHOTO_SIZE = 64
 """Maximum pixels per side of photos. A user's twenty examples then have 250 KB, and a step takes milliseconds on a
 phone."""
+_MIN_PHOTO_SIZE = 8
+"""Minimum pixels per side. Smaller images are enlarged."""
 LONG_SIDE = 256
 """Maximum pixels of the longer side of oblong images. Spectrograms often have 64 to 256 positions in time."""
 _MAX_PHOTO_RATIO = 1.8
@@ -75,7 +77,9 @@ def origin_of(sources: Sequence[ImageSource], written: DatasetManifest | None = 
     if written is not None:
         by_name = {source.name: source for source in sources}
         sources = [by_name[entry.source] for entry in written.images]
-    return sources[0].origin.at([source.row for source in sources]) if sources and sources[0].origin else None
+    if not sources or sources[0].origin is None:
+        return None
+    return sources[0].origin.at([source.row for source in sources])
 
 
 @dataclass(frozen=True)
@@ -120,14 +124,11 @@ def prepare(
     earlier = _read_earlier(directory)
     for manifest in earlier.values():
         _check_replaceable(directory, manifest, target, by_name)
-    # Every table has a "row 1", so such a name does not show that a complete dataset has the same image.
-    are_cells = all(re.search(r"\brow \d+$", name) for name in by_name)
-    known = [name for name in earlier if name == JOURNAL_NAME or not are_cells]
-    start = next((name for name in known if _can_continue(earlier[name], target, by_name)), None)
+    start = _manifest_to_continue(earlier, target, by_name)
     old_files = {part.path for manifest in earlier.values() for part in manifest.parts}
     preparation = _DatasetWriter(directory, target, sources, progress, used_files=set(old_files))
     if start is not None:
-        preparation.continue_from(earlier[start], by_name)
+        preparation.continue_from(start, by_name)
     try:
         for done, source in enumerate(sources, 1):
             preparation.add(source)
@@ -156,7 +157,8 @@ def labelled_as(
     become unlabelled.
     """
     lookup = ClassLookup(classes)
-    labelled, unclear = [], {}
+    labelled = []
+    unclear = {}
     for source in sources:
         matches = () if source.label is None else lookup.find(source.label)
         if source.label is not None and len(matches) != 1:
@@ -220,6 +222,19 @@ def _check_replaceable(
         )
 
 
+def _manifest_to_continue(
+    earlier: Mapping[str, DatasetManifest], target: Target, sources: Mapping[str, ImageSource]
+) -> DatasetManifest | None:
+    """Return the first of the earlier manifests whose images can be kept, if any."""
+    # Every table has a "row 1", so such a name does not show that a complete dataset has the same image.
+    are_cells = all(re.search(r"\brow \d+$", name) for name in sources)
+    for file_name, manifest in earlier.items():
+        names_identify_images = file_name == JOURNAL_NAME or not are_cells
+        if names_identify_images and _can_continue(manifest, target, sources):
+            return manifest
+    return None
+
+
 def _can_continue(earlier: DatasetManifest, target: Target, sources: Mapping[str, ImageSource]) -> bool:
     """Return whether the images of an earlier dataset can be kept, so that only new ones have to be added."""
     if (earlier.image, earlier.resizing) != (target.image, target.resizing):
@@ -239,7 +254,8 @@ def _describe_differences(existing: DatasetManifest, target: Target) -> list[str
     differences = []
     if existing.image is None:
         return [f"{existing.form}, not images"]
-    old, new = existing.image, target.image
+    old = existing.image
+    new = target.image
     if isinstance(old.size, int) and isinstance(new.size, int):
         if old.size != new.size:
             differences.append(f"images with {old.size} pixels per side, not {new.size}")
@@ -249,9 +265,11 @@ def _describe_differences(existing: DatasetManifest, target: Target) -> list[str
         differences.append(f"images with {old.channels} channels, not {new.channels}")
     if target.classes is None or existing.classes == target.classes:
         return differences
-    if extra := [name for name in existing.classes if name not in target.classes]:
+    extra = [name for name in existing.classes if name not in target.classes]
+    if extra:
         differences.append(f"it has classes that the model lacks: {some_of(extra)}")
-    if missing := [name for name in target.classes if name not in existing.classes]:
+    missing = [name for name in target.classes if name not in existing.classes]
+    if missing:
         differences.append(f"it lacks classes of the model: {some_of(missing)}")
     return differences or ["the same classes in another order"]
 
@@ -317,7 +335,8 @@ class _DatasetWriter:
             for done, source in enumerate(self.sources, 1):
                 with suppress(ImageFileError):
                     levels = read_levels(source.open())
-                    common = levels if common is None else common if levels is None else common.merge(levels)
+                    if levels is not None:
+                        common = levels if common is None else common.merge(levels)
                 self.report(done)
             if common is None:
                 raise ImageFileError("changed while it was read")
@@ -360,7 +379,8 @@ def photo_format(sources: Sequence[ImageSource]) -> ImageFormat:
     """Return a square format that suits most of the images, and with which a small model trains quickly."""
     shapes = list(_shapes(sources))
     sides = sorted(side for side, _ in shapes) or [PHOTO_SIZE]
-    return ImageFormat(size=max(8, min(PHOTO_SIZE, sides[len(sides) // 2])), channels=_channels(shapes))
+    median_side = sides[len(sides) // 2]
+    return ImageFormat(size=max(_MIN_PHOTO_SIZE, min(PHOTO_SIZE, median_side)), channels=_channels(shapes))
 
 
 def oblong_format(sources: Sequence[ImageSource]) -> ImageFormat | None:
@@ -392,7 +412,8 @@ def is_larger(image: ImageFormat, than: ImageFormat) -> bool:
 
 def _is_photo(height: int, width: int, channels: int) -> bool:
     """Return whether an image has the shape of a photo. Small grey images are photos only if they are square."""
-    long, short = max(height, width), min(height, width)
+    long = max(height, width)
+    short = min(height, width)
     if channels == 1 and long <= LONG_SIDE:
         return long == short
     return long < _MAX_PHOTO_RATIO * short

@@ -1,4 +1,8 @@
-"""Decide which columns of a site's table are ids or free text. The summary, the split and the training share this."""
+"""Recognise the columns of a site's table that can identify a person: ids and free text.
+
+A site keeps their values out of its summary, and out of training unless it allows them. These rules are therefore
+stricter than those of `fedbus data prepare`, which only leave out useless columns.
+"""
 
 from __future__ import annotations
 
@@ -79,6 +83,8 @@ def is_counter(name: str, numbers: NDArray[np.float64]) -> bool:
 
     Measurements that lie close together also repeat: there is about one repeat for two pairs of neighbouring values.
     A counter has neighbours and no repeats. Unlike equal steps, this still holds after rows are deleted.
+
+    Limits: it misses sparse ids under an unknown name, and is wrong about a measurement that was turned into ranks.
     """
     steps = np.diff(np.sort(numbers[~np.isnan(numbers)]))
     repeats = np.count_nonzero(steps == 0)
@@ -92,7 +98,7 @@ def is_counter(name: str, numbers: NDArray[np.float64]) -> bool:
 
 
 def is_own_text(name: str, label: str, contents: Contents) -> bool:
-    """Return whether a table is one of texts, and has them in this column. Remarks beside measurements are not."""
+    """Return whether a column has the texts that a table is about, as opposed to remarks beside measurements."""
     content = contents[name]
     if content.kind != "words" or is_id_column(name, contents):
         return False

@@ -1,6 +1,7 @@
-"""Give each example a number that follows from its content alone: its key. Equal examples have equal keys.
+"""Hash the content of each example into a 64-bit number, its key. Equal examples have equal keys.
 
-The keys decide which examples a site holds out. Any change of this arithmetic moves examples between the sides.
+A site holds out examples by their keys (`split.py`), so sorting or editing its file moves no other example between
+training and evaluation. Any change to this arithmetic would move them.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""Keep each example on the side that it had before, for as long as the model gets the same values from it.
+"""Keep each of a site's examples on its side of the split, training or held out, when the site edits its file.
 
-The key of a row follows from all its columns, because the site chooses its side before it knows a run's schema. So a
+A site chooses the side by a key, a hash of all columns of the row, because it does not yet know a run's schema. So a
 row gets another key if a remark is edited, or a column is dropped or renamed. A run must not score a model on such a
-row after training on it. The site therefore also records the keys of the encoded examples on each side.
+row after training on it. The site therefore also records hashes of the encoded examples on each side, and these take
+precedence.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Give a site's columns, classes and categories the names that the other sites use (``--map``).
 
 Each cell is mapped by itself, so the result for one row does not depend on the others.
+
+The rule ``Alter=age`` renames a column, and ``disease:1=yes`` replaces a value. The site's file stays unchanged.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from fedbus.data.tables.spellings import folded, plain, plain_label
 from fedbus.data.tables.table import Table, object_column
 from fedbus.data.wording import listed, quoted
 
-_RULE = re.compile(r"(?P<own>.*?[^<>:])=(?P<new>.*)")
+_RULE = re.compile(r"(?P<old>.*?[^<>:])=(?P<new>.*)")
 """Divides a rule at its first equals sign, but not within a value such as ``<=50K``."""
 _FORMS = 'write --map "Alter=age" for a column, or --map "disease:1=yes" for a value'
 _PHOTO_LABEL = "label"
@@ -66,20 +68,22 @@ def mapped(source: SiteSource, rules: Sequence[str], allowed: Collection[str]) -
     """Return a site's data with the rules applied. Raise PreparationError or TableError if a rule is wrong."""
     if not rules:
         return source
-    found = _read_rules(source, rules)
+    changes = _read_rules(source, rules)
     if isinstance(source.data, Table):
-        _check_kinds(source, found, allowed)
-    held_out = None if source.held_out is None else found.apply(source.held_out)
-    return replace(source, data=found.apply(source.data), held_out=held_out, unmapped=source)
+        _check_kinds(source, changes, allowed)
+    held_out = None if source.held_out is None else changes.apply(source.held_out)
+    return replace(source, data=changes.apply(source.data), held_out=held_out, unmapped=source)
 
 
 def check_values(source: SiteSource, rules: Sequence[str]) -> None:
     """Refuse a rule for a value that no row has. That depends on single rows, so do it before the site connects."""
-    own = source.unmapped or source
-    tables = [_as_table(part) for part in (own.data, own.held_out) if part is not None]
-    for column, values in _read_rules(own, rules).values.items():
-        having = [table for table in tables if column in table.columns]
-        cells = {plain_label(cell) for table in having for cell in table.texts(column, "--map") if cell}
+    original = source.unmapped or source
+    tables = [_as_table(part) for part in (original.data, original.held_out) if part is not None]
+    for column, values in _read_rules(original, rules).values.items():
+        cells: set[str] = set()
+        for table in tables:
+            if column in table.columns:
+                cells.update(plain_label(cell) for cell in table.texts(column, "--map") if cell)
         if missing := sorted(values.keys() - cells):
             message = f"no row has {quoted(missing[0])} in {column}; it has {listed(map(quoted, sorted(cells)), 10)}"
             raise PreparationError(message, hint="correct --map, which takes your own value first")
@@ -87,7 +91,7 @@ def check_values(source: SiteSource, rules: Sequence[str]) -> None:
 
 def new_names(names: Iterable[str], rules: Sequence[str]) -> tuple[str, ...]:
     """Return the names that some of the site's own columns have after the rules."""
-    renamed = dict(map(_sides, rules))
+    renamed = dict(map(_old_and_new, rules))
     return tuple(renamed.get(name, name) for name in names)
 
 
@@ -95,7 +99,7 @@ def own_headers(source: SiteSource, rules: Sequence[str]) -> dict[str, str]:
     """Return the header in the site's file for each name that a rule has given."""
     if source.unmapped is None:
         return {}
-    return {new: own for own, new in _read_rules(source.unmapped, rules).names.items()}
+    return {new: old for old, new in _read_rules(source.unmapped, rules).names.items()}
 
 
 def value_changes(source: SiteSource, rules: Sequence[str]) -> list[str]:
@@ -103,13 +107,13 @@ def value_changes(source: SiteSource, rules: Sequence[str]) -> list[str]:
     if source.unmapped is None:
         return []
     columns = _read_rules(source.unmapped, rules).values
-    return [f"{own!r} by {new!r} in {column}" for column, values in columns.items() for own, new in values.items()]
+    return [f"{old!r} by {new!r} in {column}" for column, values in columns.items() for old, new in values.items()]
 
 
-def _sides(rule: str) -> tuple[str, str]:
+def _old_and_new(rule: str) -> tuple[str, str]:
     if (parts := _RULE.fullmatch(rule)) is None:
         raise PreparationError(f"cannot read --map {rule!r}", hint=_FORMS)
-    return plain(parts["own"]), plain(parts["new"])
+    return plain(parts["old"]), plain(parts["new"])
 
 
 def _as_table(part: SitePart) -> Table:
@@ -121,46 +125,52 @@ def _as_table(part: SitePart) -> Table:
 
 
 def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
+    """Parse the rules. One whose left side is a header renames that column, and any other replaces a value."""
     shared = _as_table(source.data)
+    # The columns of --without count here, so that a rule for one of them gets a precise error below.
     table = source.whole_table if source.whole_table and shared is source.data else shared
-    sides = [_sides(rule) for rule in rules]
-    found = _Map()
-    for own, new in sides:
-        if own in table.columns:
-            _add(found.names, own, new)
-    _check_names(table, found.names)
+    pairs = [_old_and_new(rule) for rule in rules]
+    changes = _Map()
+    for old, new in pairs:
+        if old in table.columns:
+            _add(changes.names, old, new)
+    _check_names(table, changes.names)
     # A rule for a value may call its column by either name.
-    headers = {new: own for own, new in found.names.items()} | {name: name for name in table.columns}
-    for own, new in sides:
-        if own not in table.columns:
-            name = max((name for name in headers if own.startswith(f"{name}:")), key=len, default=own.partition(":")[0])
+    headers = {new: old for old, new in changes.names.items()} | {name: name for name in table.columns}
+    for old, new in pairs:
+        if old not in table.columns:
+            # Names and values may contain colons themselves, so the longest matching name wins.
+            matching = [name for name in headers if old.startswith(f"{name}:")]
+            name = max(matching, key=len, default=old.partition(":")[0])
+            # This raises an error with a suggestion if there is no such column.
             table.column(headers.get(name, name), "--map")
-            _add(found.values.setdefault(headers[name], {}), plain_label(own.removeprefix(f"{name}:")), new)
-    for name in (*found.names, *found.values):
+            old_value = plain_label(old.removeprefix(f"{name}:"))
+            _add(changes.values.setdefault(headers[name], {}), old_value, new)
+    for name in (*changes.names, *changes.values):
         if name not in shared.columns:
             raise PreparationError(f"--map names {name}, which the site leaves out", hint="drop --map or --without")
-    return found
+    return changes
 
 
-def _add(changes: dict[str, str], own: str, new: str) -> None:
-    if changes.setdefault(own, new) != new:
-        raise PreparationError(f"--map turns {own!r} into both {changes[own]!r} and {new!r}", hint="keep one")
+def _add(changes: dict[str, str], old: str, new: str) -> None:
+    if changes.setdefault(old, new) != new:
+        raise PreparationError(f"--map turns {old!r} into both {changes[old]!r} and {new!r}", hint="keep one")
 
 
 def _check_names(table: Table, names: dict[str, str]) -> None:
     all_names = [folded(names.get(name, name)) for name in table.columns]
-    for own, new in names.items():
+    for old, new in names.items():
         if not new:
-            raise PreparationError(f"--map gives {own} no name", hint="to leave a column out, use --without")
+            raise PreparationError(f"--map gives {old} no name", hint="to leave a column out, use --without")
         if all_names.count(folded(new)) > 1:
             raise PreparationError(f"--map would give two columns the name {new!r}", hint="rename the other one too")
 
 
-def _check_kinds(source: SiteSource, found: _Map, allowed: Collection[str]) -> None:
+def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str]) -> None:
     """Refuse rules that would hide an id or free text, which the site recognises partly by the column's name."""
-    for own in (*found.names, *found.values):
-        new = found.names.get(own, own)
-        renames_text = own != new and TEXT_COLUMN in (own.casefold(), new.casefold())
-        if new not in allowed and (renames_text or is_id_column(own, source.contents)):
-            message = f"--map names {own}, which this site regards as {'free text' if renames_text else 'an id'}"
-            raise PreparationError(message, hint=f"if a model may read it, add {shlex.join(['--allow', own])}")
+    for old in (*changes.names, *changes.values):
+        new = changes.names.get(old, old)
+        renames_text = old != new and TEXT_COLUMN in (old.casefold(), new.casefold())
+        if new not in allowed and (renames_text or is_id_column(old, source.contents)):
+            message = f"--map names {old}, which this site regards as {'free text' if renames_text else 'an id'}"
+            raise PreparationError(message, hint=f"if a model may read it, add {shlex.join(['--allow', old])}")

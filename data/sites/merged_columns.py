@@ -1,4 +1,9 @@
-"""Merge what several sites say about each input column into its entry in the schema, and into its scaling."""
+"""Merge the sites' summaries of each input column into its encoding in their common schema.
+
+`merging.py` calls this for `fedbus site schema`. `columns` is always one column's summary by the name of the site, with
+its sums and its frequent values. Sites hide values that fewer than `--min-count` rows have. Disagreements are passed to
+`conflict` as sentences.
+"""
 
 from __future__ import annotations
 
@@ -69,13 +74,19 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Not
         return Input(_categories(name, filled, conflict))
     if types == {"number"} and not names_places(name, filled):
         filled = {**in_usual_unit(name, filled, conflict)}
+    return _numbers_or_dates(name, filled, are_dates="date" in types) or _without_deviation(name, columns, conflict)
+
+
+def _numbers_or_dates(name: str, filled: BySite, *, are_dates: bool) -> Input | None:
+    """Describe a column by its pooled mean and deviation. Return None if the sums show only one value."""
+    # A cell may be an array, so this has the sums of all sites for each position in it.
     sums_by_value = [*zip(*(column.sums for column in filled.values() if column.sums), strict=False)]
     mean, deviation = moments(sums for value in sums_by_value for sums in value)
     if not deviation:
-        return _without_deviation(name, columns, conflict)
+        return None
     low = mean - SPREAD * deviation
     high = mean + SPREAD * deviation
-    if "date" in types:
+    if are_dates:
         first = math.floor(min(max(low, _FIRST_DAY), _LAST_DAY))
         return Input(DateColumn(name=name, first=str(np.datetime64(first, "D")), gap=mean - first), sums_by_value)
     unit = max(column.unit for column in filled.values())
@@ -99,13 +110,14 @@ def _misfit(columns: BySite, filled: BySite, sites: Sequence[str]) -> str:
 
 
 def _categories(name: str, columns: BySite, conflict: Note) -> CategoryColumn:
-    owners = sites_by_value(columns, category_key)
+    """Unite the sites' frequent words. Report a site that shares none of its words with another one."""
+    sites_by_word = sites_by_value(columns, category_key)
     if len(columns) > 1 and not names_places(name, columns):
         for site in columns:
-            words = [word for word, sites in owners.items() if site in sites]
-            if all(len(owners[word]) == 1 for word in words):
+            words = [word for word, sites in sites_by_word.items() if site in sites]
+            if all(len(sites_by_word[word]) == 1 for word in words):
                 conflict(f"{name} has {listed(map(quoted, words))} only at {site}; it may use other spellings")
-    return CategoryColumn(name=name, categories=tuple(sorted([*owners][:MAX_CATEGORIES])))
+    return CategoryColumn(name=name, categories=tuple(sorted([*sites_by_word][:MAX_CATEGORIES])))
 
 
 def _without_deviation(name: str, columns: BySite, conflict: Note) -> LeftOutColumn:
@@ -127,7 +139,7 @@ def _summed(column: ColumnSummary) -> int:
 
 
 def scaling_of(inputs: Sequence[Input]) -> Scaling:
-    """Return the scaling of all values. Those that are numbered alike share one, as in `standardise`."""
+    """Return the mean and deviation of each input. Numbered ones of similar size, such as pixels, share theirs."""
     sums = {name: value for column, by_value in inputs for name, value in zip(names_of(column), by_value, strict=False)}
     scales = {name: moments(sums.get(name, ())) for column, _ in inputs for name in names_of(column)}
     for series in series_of(sums).values():

@@ -1,21 +1,27 @@
-"""Merge what several sites say about the label, and refuse labels that the sites write in different ways."""
+"""Merge the sites' summaries of the label column into the label of their common schema.
+
+`merging.py` calls this for `fedbus site schema`. `columns` is always one column's summary by the name of the site, with
+its sums and its frequent values. A disagreement that would spoil training raises an error, and lesser ones are passed
+to `conflict` as sentences.
+"""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
 from statistics import mode
+from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.bus.schemas.values import MAX_CLASSES
+from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
 from fedbus.data.class_names import lookup_key, sorted_names
 from fedbus.data.errors import PreparationError
 from fedbus.data.sites.summary import ColumnSummary
-from fedbus.data.sites.sums import BySite, by_value, difference, moments, sites_by_value
+from fedbus.data.sites.sums import ANSWERS, BySite, by_value, difference, moments, sites_by_value
 from fedbus.data.sites.units import in_usual_unit
 from fedbus.data.tables.label import MAX_LEVELS, levels_of
-from fedbus.data.tables.marks import NO, YES
+from fedbus.data.tables.marks import YES
 from fedbus.data.tables.schema import SPREAD, ClassLabel, QuantityLabel
 from fedbus.data.wording import Note, count_of, listed, quoted
 
@@ -26,7 +32,14 @@ REPAIR = (
 )
 """What sites and coordinator do about a conflict."""
 _LEVEL_REACH = 20
-"""Deviations between the mean of a quantity and its outermost levels."""
+"""Deviations between the mean of a quantity and its outermost levels. Sites send no extremes, so it is generous."""
+
+
+class _Group(NamedTuple):
+    """Sites that are connected by common classes, and all their classes."""
+
+    sites: set[str]
+    classes: set[str]
 
 
 def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | QuantityLabel:
@@ -34,26 +47,43 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
     filled = {site: column for site, column in columns.items() if _has_values(column)}
     numbers = {site: column for site, column in filled.items() if _has_numbers(column)}
     _, deviation = moments(column.sums[0] for column in numbers.values())
+    # A site lists the frequent values of a column only if they may be classes.
     is_quantity = deviation > 0 and any(column.frequent is None for column in numbers.values())
     differing = difference(filled)
     if is_quantity:
         if differing:
             raise _disagreement(f"the label {name} has {differing}")
-        return _quantity(name, in_usual_unit(name, numbers, conflict), mode(column.unit for column in numbers.values()))
-    owners = sites_by_value(columns, _class_key)
-    if _has_other_spellings(filled, owners):
+        return _quantity(name, numbers, conflict)
+    sites_by_class = sites_by_value(columns, _class_key)
+    if _has_other_spellings(filled, sites_by_class):
         spellings = {site: "/".join(sorted(column.frequent or ())[:5]) for site, column in filled.items()}
         raise _disagreement(f"the sites write the label {name} in different ways: {by_value(spellings)}")
     if differing:
         conflict(f"the label {name} has {differing}")
-    if not 2 <= len(owners) <= MAX_CLASSES:
+    if not 2 <= len(sites_by_class) <= MAX_CLASSES:
         raise PreparationError(
-            f"the sites name {len(owners):,} of the classes in {name}, and a model needs 2 to {MAX_CLASSES:,}",
+            f"the sites name {len(sites_by_class):,} of the classes in {name}, and a model needs 2 to {MAX_CLASSES:,}",
             hint="choose another --label; a site names no ids, and only classes with at least --min-count examples. If "
             "noise hides them, name them with --classes",
         )
-    _report_classes(columns, owners, conflict)
-    return ClassLabel(name=name, classes=sorted_names(owners))
+    _report_classes(columns, sites_by_class, conflict)
+    return ClassLabel(name=name, classes=sorted_names(sites_by_class))
+
+
+def label_with_classes(name: str, classes: Sequence[str], columns: BySite, conflict: Note) -> ClassLabel:
+    """Return a label with the classes that the coordinator has named, and report those that only the sites name."""
+    are_valid = all(0 < len(word) <= MAX_CLASS_NAME for word in classes)
+    are_distinct = len(set(classes)) == len(classes)
+    if not (are_valid and are_distinct and 2 <= len(classes) <= MAX_CLASSES):
+        raise PreparationError(
+            f"--classes takes 2 to {MAX_CLASSES:,} different names of up to {MAX_CLASS_NAME} characters",
+            hint="write them with commas between them, as in --classes no,yes",
+        )
+    class_keys = set(map(lookup_key, classes))
+    others = [word for word in sites_by_value(columns, lookup_key) if lookup_key(word) not in class_keys]
+    if others:
+        conflict(f"--classes lacks {listed(map(quoted, others))}, which the summaries name")
+    return ClassLabel(name=name, classes=tuple(classes))
 
 
 def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> QuantityLabel:
@@ -68,7 +98,7 @@ def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> Quant
             f"the time {name} has {'negative numbers' if mean < 0 else 'no numbers that differ'}",
             hint="name a --label with the time from the start of follow-up to the event or to its end, such as days",
         )
-    label = _quantity(name, in_usual_unit(name, numbers, conflict), mode(column.unit for column in numbers.values()))
+    label = _quantity(name, numbers, conflict)
     # Cox's model takes the exact times, so the file that people edit needs no long list of levels.
     return label.model_copy(update={"event": event, "levels": levels_of(np.array([0, label.high]))})
 
@@ -76,17 +106,17 @@ def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> Quant
 def check_events(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> None:
     """Raise PreparationError unless a column says yes or no at all sites, and yes at some."""
     hint = f"write 1 or yes for an event, and 0 or no for a censored row; {REPAIR}"
-    having = []
+    sites_with_events = []
     for site, column in columns.items():
         words = {word.lower() for word in column.frequent or ()}
-        if column.frequent is None or not words <= YES | NO | {"0", "1"}:
+        if column.frequent is None or not words <= ANSWERS:
             values = listed(map(quoted, sorted(column.frequent or ()))) or "many values"
             raise PreparationError(f"the event {name} has {values} at {site}", hint=hint)
         if words & (YES | {"1"}):
-            having.append(site)
-    if not having:
+            sites_with_events.append(site)
+    if not sites_with_events:
         raise PreparationError(f"there are no events in {name}, or fewer than --min-count at each site", hint=hint)
-    lacking = [site for site in sites if site not in having]
+    lacking = [site for site in sites if site not in sites_with_events]
     if lacking:
         conflict(f"the event {name} is missing or rare at {listed(lacking)}; a site needs --min-count events")
 
@@ -108,8 +138,11 @@ def _disagreement(message: str) -> PreparationError:
     return PreparationError(f"{message}; no schema was written", hint=f"agree on one way to write it; {REPAIR}")
 
 
-def _quantity(name: str, columns: BySite, unit: str) -> QuantityLabel:
-    mean, deviation = moments(column.sums[0] for column in columns.values())
+def _quantity(name: str, columns: BySite, conflict: Note) -> QuantityLabel:
+    """Describe a numeric label by the pooled mean and deviation of the sites that use its usual unit."""
+    unit = mode(column.unit for column in columns.values())
+    comparable = in_usual_unit(name, columns, conflict)
+    mean, deviation = moments(column.sums[0] for column in comparable.values())
     # The levels are dense near the mean, and still reach rare, distant values.
     steps = np.sinh(np.linspace(-1, 1, MAX_LEVELS) * math.asinh(_LEVEL_REACH))
     return QuantityLabel(
@@ -121,47 +154,52 @@ def _quantity(name: str, columns: BySite, unit: str) -> QuantityLabel:
     )
 
 
-def _has_other_spellings(columns: BySite, owners: Mapping[str, set[str]]) -> bool:
+def _has_other_spellings(columns: BySite, sites_by_class: Mapping[str, set[str]]) -> bool:
     """Return whether the sites plainly have different names for the same classes.
 
-    Sites may also have different classes, such as some digits each. Such cases are only reported.
+    Evidence: groups of sites share no class, and they write yes and no differently, or one has numbers and another
+    words, or a single site has its own words for as many classes.
+    Limits: sites may really have different classes, such as some digits each. Unclear cases, such as two sites with
+    different words, are therefore only reported as conflicts.
     """
-    groups = _groups(owners)
+    groups = _groups(sites_by_class)
     if len(groups) < 2:
         return False
-    words = {word.lower() for word in owners}
-    if words <= YES | NO | {"0", "1"} and len(owners) > 2:
+    words = {word.lower() for word in sites_by_class}
+    if words <= ANSWERS and len(sites_by_class) > 2:
         return True
-    are_numbers = {all(columns[site].type == "number" for site in sites) for sites, _ in groups}
-    if len(are_numbers) > 1:
-        return True
-    # Several sites agree on their words, and another one has as many words, but none of those.
-    sizes = {len(classes) for _, classes in groups}
-    has_odd_site = len(groups) == 2 and min(len(sites) for sites, _ in groups) == 1 and len(columns) > 2
-    return are_numbers == {False} and has_odd_site and len(sizes) == 1 and sizes != {1}
+    are_numeric = [all(columns[site].type == "number" for site in group.sites) for group in groups]
+    if any(are_numeric):
+        return not all(are_numeric)
+    if len(groups) != 2 or len(columns) <= 2:
+        return False
+    first, second = groups
+    has_odd_site = len(first.sites) == 1 or len(second.sites) == 1
+    return has_odd_site and len(first.classes) == len(second.classes) > 1
 
 
-def _groups(owners: Mapping[str, set[str]]) -> list[tuple[set[str], set[str]]]:
-    """Return the sites and the classes of each group of sites that shares no class with the other sites."""
-    groups: list[tuple[set[str], set[str]]] = []
-    for word, sites in owners.items():
-        joined_sites = {*sites}
-        joined_classes = {word}
-        for group in [group for group in groups if group[0] & sites]:
+def _groups(sites_by_class: Mapping[str, set[str]]) -> list[_Group]:
+    """Divide the sites into groups that share no class with each other."""
+    groups: list[_Group] = []
+    for word, sites in sites_by_class.items():
+        joined = _Group(set(sites), {word})
+        overlapping = [group for group in groups if group.sites & sites]
+        for group in overlapping:
             groups.remove(group)
-            joined_sites |= group[0]
-            joined_classes |= group[1]
-        groups.append((joined_sites, joined_classes))
+            joined.sites.update(group.sites)
+            joined.classes.update(group.classes)
+        groups.append(joined)
     return groups
 
 
-def _report_classes(columns: BySite, owners: Mapping[str, set[str]], conflict: Note) -> None:
-    shared = [word for word, sites in owners.items() if len(sites) > 1]
+def _report_classes(columns: BySite, sites_by_class: Mapping[str, set[str]], conflict: Note) -> None:
+    """Report classes that only one site has, that a site lacks, or that a site hides because they are rare."""
+    shared = [word for word, sites in sites_by_class.items() if len(sites) > 1]
     for site, column in columns.items():
-        own_classes = [quoted(word) for word, sites in owners.items() if sites == {site}]
+        own_classes = [quoted(word) for word, sites in sites_by_class.items() if sites == {site}]
         if own_classes and len(columns) > 1:
             conflict(f"only {site} names the class {listed(own_classes)}")
-        lacking = [quoted(word) for word in shared if site not in owners[word]]
+        lacking = [quoted(word) for word in shared if site not in sites_by_class[word]]
         if lacking:
             conflict(f"{site} has few or no examples of the class {listed(lacking)}, so its scores hardly test that")
         unnamed = column.count - sum((column.frequent or {}).values())

@@ -1,4 +1,10 @@
-"""Merge the summaries of several sites into one schema, and name the conflicts between them."""
+"""Merge the summaries of several sites into one schema, for `fedbus site schema`.
+
+A site is an institution whose data never leave it. It sends a summary with counts and sums for each column. The schema
+tells all sites how to turn their files into the same inputs and labels. This module matches the columns and chooses the
+kind of schema. `merged_label.py` and `merged_columns.py` merge each column, which they get as a `BySite`: its summary
+by the name of the site.
+"""
 
 from __future__ import annotations
 
@@ -6,23 +12,25 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from statistics import median_low, mode
 
-from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
-from fedbus.data.class_names import lookup_key
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.preparing.options import DEFAULT_TOKENS
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.merged_columns import FREE_TEXT, Input, merge_column, scaling_of
-from fedbus.data.sites.merged_label import check_events, merge_label, merge_times
+from fedbus.data.sites.merged_label import check_events, label_with_classes, merge_label, merge_times
 from fedbus.data.sites.noisy_merging import with_estimates
 from fedbus.data.sites.summary import ColumnSummary, Summary
-from fedbus.data.sites.sums import BySite, by_value, sites_by_value
+from fedbus.data.sites.sums import BySite, by_value
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.schema import ClassLabel, LeftOutColumn, QuantityLabel, SchemaFile
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tokens import BYTES
-from fedbus.data.wording import Note, listed, quoted
+from fedbus.data.wording import Note, listed
+
+_SHOWN_REASONS = 5
+_SHOWN_COLUMNS = 20
+"""Most left-out columns, and most names of columns, in an error message. A table can have thousands."""
 
 
 def merge(
@@ -32,72 +40,99 @@ def merge(
     event: str | None = None,
     classes: Sequence[str] = (),
 ) -> SchemaFile | ExampleSchema:
-    """Return the schema for the kind of data that most sites have. Raise PreparationError if they allow none.
+    """Return the schema for the kind of data that most sites have.
 
-    With ``event``, the label is a survival time. With ``classes``, it has these, whatever the summaries show.
+    Args:
+        summaries: the summary of each site, by the site's name.
+        label: the column to predict. By default, it is one with a usual name such as "target".
+        conflict: receives a sentence for each disagreement that still allows a schema.
+        event: the column that says whether the event has happened. The label is then a survival time.
+        classes: the label's classes, if the coordinator names them instead of relying on the summaries.
+
+    Raises:
+        PreparationError: the sites have no usable label or no input in common.
     """
     kind = mode(summary.data for summary in summaries.values())
-    sites = {site: summary for site, summary in summaries.items() if summary.data == kind}
-    if len(sites) < len(summaries):
-        kinds = by_value({site: summary.data.replace("table", "rows") for site, summary in summaries.items()})
-        conflict(f"the data differ: {kinds}; the schema fits only {listed(sites)}")
+    sites = _sites_of_kind(summaries, kind, conflict)
     columns = {name: with_estimates(by_site) for name, by_site in _columns_by_name(sites).items()}
-    label = label or usual_label(columns)
-    if label is None and (kind == "running text" or [*columns] == [TEXT_COLUMN]):
+    if not label:
+        label = usual_label(columns)
+    has_only_text = kind == "running text" or list(columns) == [TEXT_COLUMN]
+    if label is None and has_only_text:
+        # Unlabelled text trains a language model, which predicts the byte after each window.
         return ExampleSchema(kind="windows", tokens=DEFAULT_TOKENS, classes=BYTES)
 
-    label = _label_among(columns, label, kind)
-    label_columns = columns.pop(label)
-    lacking = [site for site in sites if site not in label_columns]
+    hint = "name the column to predict with --label" if kind == "table" else "leave out --label"
+    label = _find_column(columns, label, hint)
+    labelled_sites = list(columns[label])
+    lacking = [site for site in sites if site not in columns[label]]
     if lacking:
         conflict(f"the label {label} is missing at {listed(lacking)}, which cannot take part")
-    predicted: ClassLabel | QuantityLabel
-    if classes:
-        predicted = _given_classes(label, classes, label_columns, conflict)
-    elif event is None:
-        predicted = merge_label(label, label_columns, conflict)
-    else:
-        event = _event_among(columns, event, label)
-        check_events(event, columns.pop(event), [*label_columns], conflict)
-        predicted = merge_times(label, label_columns, event, conflict)
+    predicted, other_columns = _separate_label(columns, label, event, classes, conflict)
+
     images = [summary.image for summary in sites.values() if summary.image]
     if images and isinstance(predicted, ClassLabel):
         return ExampleSchema(kind="images", image=_usual_format(images), classes=predicted.classes)
 
-    merged = [merge_column(name, by_site, [*label_columns], conflict) for name, by_site in columns.items()]
+    merged = [merge_column(name, by_site, labelled_sites, conflict) for name, by_site in other_columns.items()]
     inputs = [column for column in merged if isinstance(column, Input)]
     left_out = tuple(column for column in merged if isinstance(column, LeftOutColumn))
     if inputs:
-        return SchemaFile(
-            columns=tuple(column for column, _ in inputs),
-            label=predicted,
-            left_out=left_out,
-            decimal=mode(summary.decimal for summary in sites.values()),
-            day_first=mode(summary.day_first for summary in sites.values()),
-            scaling=scaling_of(inputs),
-        )
-    texts = [column.name for column in left_out if column.reason == FREE_TEXT]
+        return _table_schema(sites, inputs, left_out, predicted)
+    texts = {column.name: columns[column.name] for column in left_out if column.reason == FREE_TEXT}
     if texts and isinstance(predicted, ClassLabel):
-        text = TEXT_COLUMN if TEXT_COLUMN in texts else texts[0]
-        tokens = max(column.usual_length or DEFAULT_TOKENS for column in columns[text].values())
-        return ExampleSchema(kind="texts", tokens=tokens, text=text, label=label, classes=predicted.classes)
-    why = "".join(f"; {column.name}: {column.reason}" for column in left_out[:5])
+        return _text_schema(texts, predicted)
+    why = "".join(f"; {column.name}: {column.reason}" for column in left_out[:_SHOWN_REASONS])
     raise PreparationError(f"the sites have no input column in common{why}", hint="use the same columns at all sites")
 
 
-def _given_classes(name: str, classes: Sequence[str], columns: BySite, conflict: Note) -> ClassLabel:
-    """Return a label with the classes that the coordinator has named, and report those that only the sites name."""
-    are_valid = all(0 < len(word) <= MAX_CLASS_NAME for word in classes)
-    if not (are_valid and 2 <= len({*classes}) == len(classes) <= MAX_CLASSES):
-        raise PreparationError(
-            f"--classes takes 2 to {MAX_CLASSES:,} different names of up to {MAX_CLASS_NAME} characters",
-            hint="write them with commas between them, as in --classes no,yes",
-        )
-    known = {*map(lookup_key, classes)}
-    others = [word for word in sites_by_value(columns, lookup_key) if lookup_key(word) not in known]
-    if others:
-        conflict(f"--classes lacks {listed(map(quoted, others))}, which the summaries name")
-    return ClassLabel(name=name, classes=tuple(classes))
+def _sites_of_kind(summaries: Mapping[str, Summary], kind: str, conflict: Note) -> dict[str, Summary]:
+    """Return the sites with this kind of data, such as "table" or "images", and report the others."""
+    sites = {site: summary for site, summary in summaries.items() if summary.data == kind}
+    if len(sites) < len(summaries):
+        kinds = by_value({site: summary.data.replace("table", "rows") for site, summary in summaries.items()})
+        conflict(f"the data differ: {kinds}; the schema fits only {listed(sites)}")
+    return sites
+
+
+def _separate_label(
+    columns: Mapping[str, BySite], label: str, event: str | None, classes: Sequence[str], conflict: Note
+) -> tuple[ClassLabel | QuantityLabel, dict[str, BySite]]:
+    """Return the schema's label, and the columns that remain as possible inputs."""
+    others = dict(columns)
+    label_by_site = others.pop(label)
+    if classes:
+        return label_with_classes(label, classes, label_by_site, conflict), others
+    if event is None:
+        return merge_label(label, label_by_site, conflict), others
+    event = _find_event(others, event, label)
+    event_by_site = others.pop(event)
+    check_events(event, event_by_site, list(label_by_site), conflict)
+    return merge_times(label, label_by_site, event, conflict), others
+
+
+def _table_schema(
+    sites: Mapping[str, Summary],
+    inputs: Sequence[Input],
+    left_out: tuple[LeftOutColumn, ...],
+    label: ClassLabel | QuantityLabel,
+) -> SchemaFile:
+    """Return the schema of a table, with the notation of numbers and dates that most sites use."""
+    return SchemaFile(
+        columns=tuple(merged.column for merged in inputs),
+        label=label,
+        left_out=left_out,
+        decimal=mode(summary.decimal for summary in sites.values()),
+        day_first=mode(summary.day_first for summary in sites.values()),
+        scaling=scaling_of(inputs),
+    )
+
+
+def _text_schema(texts: Mapping[str, BySite], label: ClassLabel) -> ExampleSchema:
+    """Return a schema that classifies one column of free text, with room for the site with the longest texts."""
+    name = TEXT_COLUMN if TEXT_COLUMN in texts else next(iter(texts))
+    tokens = max(column.usual_length or DEFAULT_TOKENS for column in texts[name].values())
+    return ExampleSchema(kind="texts", tokens=tokens, text=name, label=label.name, classes=label.classes)
 
 
 def _columns_by_name(sites: Mapping[str, Summary]) -> dict[str, BySite]:
@@ -114,32 +149,30 @@ def _columns_by_name(sites: Mapping[str, Summary]) -> dict[str, BySite]:
     return {mode(column.name for column in by_site.values()): by_site for by_site in by_key.values()}
 
 
-def _label_among(columns: Mapping[str, BySite], label: str | None, kind: str) -> str:
-    """Return the sites' spelling of the label."""
-    if label is not None:
-        if label in columns:
-            return label
+def _find_column(columns: Mapping[str, BySite], wanted: str | None, hint: str) -> str:
+    """Return the sites' spelling of a column's name, or raise PreparationError with the hint."""
+    if wanted is not None:
+        if wanted in columns:
+            return wanted
         for name in columns:
-            if folded(name) == folded(label):
+            if folded(name) == folded(wanted):
                 return name
-    raise PreparationError(
-        f"no site has a column {label or 'label'!r}; they have {listed(columns, 20) or 'none'}",
-        hint="name the column to predict with --label" if kind == "table" else "leave out --label",
-    )
+    available = listed(columns, _SHOWN_COLUMNS) or "none"
+    raise PreparationError(f"no site has a column {wanted or 'label'!r}; they have {available}", hint=hint)
 
 
-def _event_among(columns: Mapping[str, BySite], event: str, label: str) -> str:
+def _find_event(columns: Mapping[str, BySite], event: str, label: str) -> str:
     """Return the sites' spelling of the column with the events."""
     hint = "name the time with --label, and with --event the column that says whether the event has happened"
     if folded(event) == folded(label):
         raise PreparationError(f"{label} cannot be both the time and the event", hint=hint)
-    try:
-        return _label_among(columns, event, "table")
-    except PreparationError as error:
-        raise PreparationError(error.message, hint=hint) from None
+    return _find_column(columns, event, hint)
 
 
 def _usual_format(images: Sequence[ImageFormat]) -> ImageFormat:
-    size = as_size(median_low(image.height for image in images), median_low(image.width for image in images))
+    """Return the median size of the sites' images, in colour if any site has colours."""
+    height = median_low(image.height for image in images)
+    width = median_low(image.width for image in images)
+    size = as_size(height, width)
     has_colours = any(image.channels == 3 for image in images)
     return ImageFormat(size=size, channels=3 if has_colours else 1)

@@ -1,6 +1,7 @@
-"""Give the columns of summaries with noise the sums and frequent values that the merging of summaries needs.
+"""Estimate sums and frequent values from noisy summaries, so that `merging.py` can treat them like exact ones.
 
-One site's counts are mostly noise, so all such sites get the same estimate, from the sum of their counts.
+A site with a privacy budget sends only noisy counts: of words, or of numbers in a histogram with the bins `POINTS`. One
+site's counts are mostly noise, so all such sites get the same estimate, from the sum of their counts.
 """
 
 from __future__ import annotations
@@ -25,9 +26,11 @@ def with_estimates(columns: BySite) -> BySite:
     """Return a column as each site describes it, with estimates in place of noisy counts."""
     has_exact_sums = any(column.sums for column in columns.values())
     estimated = dict(columns)
-    for kind in {column.type for column in columns.values() if column.noise}:
-        alike = {site: column for site, column in columns.items() if column.noise and column.type == kind}
-        pooled = _pooled_words([*alike.values()]) if kind in ("words", "yes-no") else _pooled_numbers([*alike.values()])
+    noisy = {site: column for site, column in columns.items() if column.noise}
+    for kind in {column.type for column in noisy.values()}:
+        alike = {site: column for site, column in noisy.items() if column.type == kind}
+        pool = _pooled_words if kind in ("words", "yes-no") else _pooled_numbers
+        pooled = pool(list(alike.values()))
         changes: dict[str, object] = {"count": pooled.count, "frequent": pooled.frequent, "sums": pooled.sums}
         if has_exact_sums:
             # A rough scale beside an exact one would look like another unit.
@@ -39,6 +42,7 @@ def with_estimates(columns: BySite) -> BySite:
 
 
 def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
+    """Add up the counts of words. A column of yes and no gets the mean 0.5, with which its gaps are filled."""
     counts = sum((Counter(column.frequent or {}) for column in columns), Counter[str]())
     pooled = ColumnSummary(name="", type="words", count=counts.total(), frequent=dict(counts))
     if columns[0].type != "yes-no" or not {*map(str.lower, counts)} <= ANSWERS:
@@ -48,6 +52,7 @@ def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
 
 
 def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
+    """Estimate sums from the added histograms. If only the digits 0 to 9 occur, list them as possible classes."""
     valid = [column for column in columns if len(column.magnitudes) == len(POINTS)]
     total = sum((np.array(column.magnitudes) for column in valid), np.zeros(len(POINTS)))
     counts = clear_counts(total, math.hypot(*(column.noise for column in valid)))
@@ -55,7 +60,8 @@ def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
     if not rows:
         return ColumnSummary(name="", type="number")
     mean = float(counts @ POINTS) / rows
-    variance = max(float(counts @ (POINTS - mean) ** 2) / rows, (_SMALLEST_SPREAD * (mean or 1)) ** 2)
+    smallest_deviation = _SMALLEST_SPREAD * (mean or 1)
+    variance = max(float(counts @ (POINTS - mean) ** 2) / rows, smallest_deviation**2)
     sums = Sums(summed=rows, sum=rows * mean, sum_of_squares=rows * (variance + mean**2))
     digits = {str(digit): int(count) for digit, count in enumerate(counts[:DIGITS]) if count}
     frequent = None if counts[DIGITS:].any() else _with_opposite(digits)

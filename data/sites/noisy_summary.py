@@ -49,9 +49,13 @@ class _Column(NamedTuple):
 
 
 def noisy_summary(table: Table, notation: Notation, noise: Noise, allowed: Collection[str]) -> Summary:
-    """Return the summary of all rows. Raise TableError if the names of the columns may be a row."""
+    """Summarise all rows. Columns of ids are only named, unless they are `allowed`.
+
+    Raises TableError if the header looks like a row of data, which must not leave the site.
+    """
     check_header(table)
-    ids = [name for name in table.columns if is_named_id(table, name) and name not in allowed]
+    restricted = [name for name in table.columns if name not in allowed]
+    ids = [name for name in restricted if is_named_id(table, name)]
     columns = [_column(name, cells_of(table, name), notation) for name in table.columns if name not in ids]
     # The number of rows weighs as much as a column.
     weights = 1 + sum(column.weight for column in columns)
@@ -97,16 +101,18 @@ def _word_counts(cells: Cells) -> Counter[str]:
 
 
 def _described(column: _Column, notation: Notation, noise: Noise) -> ColumnSummary:
-    known = ColumnSummary(name=column.name, type=column.kind, noise=round(noise.deviation, 2))
+    """Return noisy counts of a column's words, or a noisy histogram of its numbers."""
+    summary = ColumnSummary(name=column.name, type=column.kind, noise=round(noise.deviation, 2))
     if column.unit:
-        known = known.model_copy(update={"unit": column.unit})
+        summary = summary.model_copy(update={"unit": column.unit})
     if column.kind in ("words", "yes-no"):
-        return known.model_copy(update={"frequent": _frequent(column.cells, noise)})
+        return summary.model_copy(update={"frequent": _frequent(column.cells, noise)})
     counts = noise.add(magnitudes_of(numbers_of(column.kind, column.cells, notation, column.unit)))
-    return known.model_copy(update={"magnitudes": tuple(map(round, counts.tolist()))})
+    return summary.model_copy(update={"magnitudes": tuple(map(round, counts.tolist()))})
 
 
 def _frequent(cells: Cells, noise: Noise) -> dict[str, int]:
+    """Return the words whose noisy count is so high that a count of 1 reaches it only with probability delta."""
     counts = _word_counts(cells)
     words = sorted(word for word in counts if 0 < len(word) <= MAX_CLASS_NAME)
     noisy = noise.add(np.array([counts[word] for word in words], np.float64)).tolist()

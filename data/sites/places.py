@@ -1,10 +1,15 @@
-"""Recognise a column that names the site or its region. Its values differ between sites, and that is no conflict."""
+"""Recognise a column that names the site or its region.
+
+When the sites' summaries are merged, values that differ between sites are reported as other spellings or other units.
+For such a column, that would be a false alarm.
+"""
 
 from __future__ import annotations
 
 import re
 
 from fedbus.data.checks.survey import words_of
+from fedbus.data.sites.summary import ColumnSummary
 from fedbus.data.sites.sums import BySite, moments, sites_by_value
 from fedbus.data.tables.spellings import category_key
 
@@ -23,10 +28,14 @@ def has_place_name(name: str) -> bool:
 
 
 def names_places(name: str, columns: BySite) -> bool:
-    """Return whether a column names places, by its name or by how its values are spread over the sites."""
+    """Return whether a column names places.
+
+    Evidence: its name, or one value at each site, or sets of words that differ in size and do not overlap.
+    Limits: it misses regions that sites share. Three sites with three different spellings can pass for regions.
+    """
     if has_place_name(name):
         return True
-    if all(column.sums and not moments(column.sums)[1] for column in columns.values()):
+    if all(map(_is_constant_number, columns.values())):
         return True
     sizes = [len(column.frequent or ()) for column in columns.values()]
     if 0 in sizes:
@@ -36,3 +45,8 @@ def names_places(name: str, columns: BySite) -> bool:
     are_disjoint = all(len(sites) == 1 for sites in sites_by_value(columns, category_key).values())
     # Spellings of the same categories would be equally many at each site.
     return are_disjoint and len(columns) >= _FEWEST_REGIONS and len({*sizes}) > 1
+
+
+def _is_constant_number(column: ColumnSummary) -> bool:
+    _, deviation = moments(column.sums)
+    return bool(column.sums) and not deviation

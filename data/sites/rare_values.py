@@ -98,6 +98,7 @@ def merged_categories(counts: NDArray[np.intp], min_count: int) -> NDArray[np.in
 
 
 def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, min_count: int) -> None:
+    """Merge the rare categories of one-hot blocks in place. `unset` and `is_set` are what 0 and 1 are scaled to."""
     empty = len(unset)
 
     def categories_of(block: Values) -> NDArray[np.int64]:
@@ -112,7 +113,10 @@ def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, m
 
 
 def _merge_with_gaps(columns: Sequence[Values], gap: np.float32, min_count: int, *, has_codes: bool) -> None:
-    """Merge the numbers of one position. Gaps and other rows each become either none or at least `min_count`."""
+    """Merge the numbers of one input in place, so that neither its gaps nor its filled cells are a rare group.
+
+    `columns` has the input's values in each part, training first. `gap` is the value that stands for an empty cell.
+    """
     are_gaps = [np.isclose(column, gap, rtol=_GAP_TOLERANCE, atol=_GAP_TOLERANCE) for column in columns]
     ranked = np.sort(columns[0][~are_gaps[0]])
     if len(ranked) < min_count and not np.isnan(gap):
@@ -152,6 +156,7 @@ def _merged_numbers(numbers: Values, ranked: Values, min_count: int, reach: floa
 
 
 def _within_reach(ranked: Values, min_count: int, reach: float) -> Values:
+    """Return the sorted numbers that lie at most `reach` widths of the core outside the core."""
     low = float(ranked[min_count - 1])
     high = float(ranked[-min_count])
     margin = reach * (high - low)

@@ -1,4 +1,8 @@
-"""Read a `schema.json` as the description of a dataset whose examples are elsewhere."""
+"""Read a `schema.json` as the description of a dataset whose examples are elsewhere.
+
+The coordinator of a run with sites has no data, only their common schema. Turning that into a dataset manifest without
+examples lets it build a model and start a run in the usual way.
+"""
 
 from __future__ import annotations
 
@@ -54,8 +58,9 @@ def _manifest(fields: dict[str, Any]) -> DatasetManifest:
 
 def _describe(error: ValidationError) -> str:
     """Return the first error. Name the line of a syntax error, because people edit this file."""
-    if error.error_count() == 1 and (only := error.errors()[0])["type"] == "json_invalid":
-        return f"it is not JSON: {only['ctx']['error']}"
+    first = error.errors()[0]
+    if error.error_count() == 1 and first["type"] == "json_invalid":
+        return f"it is not JSON: {first['ctx']['error']}"
     return describe_error(error)
 
 
@@ -120,12 +125,13 @@ def _known_scales(file: SchemaFile) -> dict[str, tuple[float, float]]:
             deviation = abs(column.high - column.low) / (2 * SPREAD) or 1
             scales[column.name] = (column.low + column.high) / 2, deviation
     if (scaling := file.scaling) is not None:
-        given = zip(scaling.mean, scaling.deviation, strict=True)
-        scales.update(zip(scaling.columns or file.value_names, given, strict=False))
+        stored_scales = zip(scaling.mean, scaling.deviation, strict=True)
+        scales.update(zip(scaling.columns or file.value_names, stored_scales, strict=False))
     return scales
 
 
 def _with_gap(column: Column, scales: dict[str, tuple[float, float]]) -> Column:
+    """Give a column its mean as the value for empty cells, unless it has such a value or needs none."""
     if isinstance(column, CategoryColumn) or column.gap is not None:
         return column
     mean, _ = scales.get(names_of(column)[0], _UNSCALED)

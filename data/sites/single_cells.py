@@ -48,7 +48,8 @@ def numbers_of(kind: CellKind, cells: Cells, notation: Notation, unit: str = "")
         return cells.spread(_days(words_of(cells), notation))
     if kind == "yes-no":
         return read_as(kind, cells, notation).numbers.astype(np.float64)
-    # One cell such as "1.5-" makes the reader take all "2-" for negative numbers, so there always is one.
+    # One cell such as "1.5-" makes `numbers_in` read every "2-" as negative. Always adding such a cell keeps the
+    # result independent of the other rows.
     values = [*without_unit(cells, unit).values, f"1{notation.decimal}5-"]
     return cells.spread(numbers_in(values, notation.decimal)[:-1])
 

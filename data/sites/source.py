@@ -110,7 +110,7 @@ class Division:
     keys: Keys
 
     def rows(self) -> tuple[Rows, Rows]:
-        """Return the indices in the data for training and for evaluation, both shuffled."""
+        """Return the indices of the training examples and of the held-out ones, both shuffled."""
         if self.source.held_out is None:
             if self.split.by_position:
                 return sides_by_position(self.keys, self.split.first_keys)
@@ -195,6 +195,9 @@ def _without_unit_row(part: Part, note: Note) -> Part:
 
     The readers skip such a row only if it has no number at all. `fedbus data prepare` skips it for its gaps, which a
     site would fill.
+
+    Evidence: in at least two numeric columns, and at least half of them, only the first cell is unreadable.
+    Limits: it misses the units of a single column, and of columns with further unreadable cells.
     """
     if not isinstance(part, Table) or len(part) <= FIFTH:
         return part
@@ -204,9 +207,13 @@ def _without_unit_row(part: Part, note: Note) -> Part:
         notation = find_notation(part, part.columns)
     contents = Contents(part, notation)
     for name, cells in part.columns.items():
-        if len(cells) != len(part) or (content := contents[name]).kind not in ("number", "date"):
+        if len(cells) != len(part):
             continue
-        if content.unreadable == 1 and content.example[0] == 0:
+        content = contents[name]
+        if content.kind not in ("number", "date"):
+            continue
+        first_unreadable_row, _ = content.example
+        if content.unreadable == 1 and first_unreadable_row == 0:
             words += 1
         elif not np.isnan(content.numbers[0]).all():
             numbers += 1

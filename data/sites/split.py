@@ -1,8 +1,8 @@
-"""Decide which examples a site holds out, and in which half of them each one is.
+"""Decide which examples a site holds out for evaluation.
 
-An example's side follows from its key, so no other example changes sides when one is added, changed or deleted. Sites
-of earlier versions chose by position. A model that was trained then keeps that split, or its scores would be those of
-its own training examples.
+An example's side, training or held out, follows from its key, a hash of its content. So no other example changes sides
+when one is added, changed or deleted. Earlier versions of fedbus chose by position in the file. A model that was
+trained then keeps that split, or it would be scored on its own training examples.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _FEWEST_PASSAGES = 50
 def sides_by_content(keys: Keys) -> tuple[Rows, Rows]:
     """Return the indices for training and the held-out ones, in the order of their keys.
 
-    A few examples may have no held-out one. If they would have none for training, all are for training.
+    Very small data may have no held-out example. If chance would hold out all examples, all are for training instead.
     """
     order = np.argsort(keys, kind="stable")
     is_held_out = _is_held_out(keys[order])
@@ -64,18 +64,22 @@ def sides_by_position(keys: Keys, first_keys: tuple[int, ...]) -> tuple[Rows, Ro
     current_rows = [rows_by_key[key].popleft() if rows_by_key[key] else None for key in first_keys]
 
     training_count = len(first_keys) - len(first_keys) // FIFTH
-    sides: tuple[list[int], list[int]] = ([], [])
-    side_by_key: dict[int, int] = {}
+    training: list[int] = []
+    held_out: list[int] = []
+    side_by_key: dict[int, list[int]] = {}
     for rank, position in enumerate(shuffled_positions(len(first_keys)).tolist()):
-        side = int(rank >= training_count)
+        side = training if rank < training_count else held_out
         side_by_key.setdefault(first_keys[position], side)
         if (current := current_rows[position]) is not None:
-            sides[side].append(current)
+            side.append(current)
+
+    # Only the rows that were added since then are left in `rows_by_key`.
     is_held_out = _is_held_out(keys)
     for key, new_rows in sorted(rows_by_key.items()):
         for row in new_rows:
-            sides[side_by_key.get(key, int(is_held_out[row]))].append(row)
-    return np.array(sides[0], np.int64), np.array(sides[1], np.int64)
+            side_by_content = held_out if is_held_out[row] else training
+            side_by_key.get(key, side_by_content).append(row)
+    return np.array(training, np.int64), np.array(held_out, np.int64)
 
 
 def halves_by_content(keys: Keys, min_count: int) -> tuple[Rows, Rows]:

@@ -1,4 +1,8 @@
-"""Describe how a site divides its examples, in the form that it stores. This module imports no reader of files."""
+"""Describe how a site divides its examples into training and held-out data, in the form that it stores for each run.
+
+`split.py` applies the rule. It decides by an example's key, a hash of its content, where earlier versions decided by
+its position in the file. This module is separate so that loading a site's state imports no file reader.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Summarise a site's training data in counts and sums. This module decides what others learn about its columns."""
+"""Summarise a site's training data in counts and sums. This module decides what others learn about its columns.
+
+The coordinator merges the summaries of all sites into a common schema. `min_count` is the site's `--min-count`: a value
+that fewer rows have is not named, and counts and sums are adjusted so that subtraction does not reveal it.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,12 @@ FEW_VALUES = 20
 """Most distinct numbers in a column whose frequent values are listed, because they may be classes."""
 _MAX_NAME = 200
 """Most characters in the name of a column, or in a unit."""
+_DOUBTFUL_ONE_IN = 3
+"""A header is refused if more than one name in this many looks like a cell. Real headers have a few, such as 2024."""
+_MAX_BLANKS_IN_NAME = 4
+"""A name with more blanks, above a column of sentences, is probably one of these sentences."""
+_FEWEST_HIDDEN = 3
+"""Fewest unknown numbers in a sum. The sum and the sum of squares would determine one or two."""
 Count = Annotated[int, Field(ge=0, le=10**12)]
 NoisyCount = Annotated[int, Field(ge=-(10**12), le=10**12)]
 Sum = Annotated[float, Field(ge=-1e90, le=1e90)]
@@ -124,13 +134,17 @@ def _example_fields(data: list[ImageSource] | Examples, rows: Rows, min_count: i
 
 
 def check_header(table: Table) -> None:
-    """Refuse a header in which many names look like cells. One odd cell can make a reader take a row for a header."""
+    """Raise TableError if the header may be a row of data, because the names of columns leave the site.
+
+    Evidence: many names are numbers, dates, amounts or sentences, or recur in their own column.
+    Limits: it misses a row of unique short words, and is wrong about columns that are named by dates.
+    """
     numbers = numbers_in([*table.columns], ".")
     steps = np.diff(numbers[~np.isnan(numbers)])
     are_numbered = len(steps) > 1 and bool(np.all(steps == steps[0]))
     doubtful = [name for name in table.columns if _looks_like_cell(name, table, are_numbered=are_numbered)]
     too_long = [name for name in table.columns if len(name) > _MAX_NAME]
-    if too_long or len(doubtful) > len(table.columns) / 3:
+    if too_long or len(doubtful) > len(table.columns) / _DOUBTFUL_ONE_IN:
         raise TableError(
             f"the first row of {table.source} has {quoted((too_long or doubtful)[0])}, so it may be data and no header",
             hint="give each column a short name in the first row; these names leave the site",
@@ -145,7 +159,7 @@ def _looks_like_cell(name: str, table: Table, *, are_numbered: bool) -> bool:
     cells = table.cells(name)
     if isinstance(cells, Cells) and name in cells.values:
         return True
-    is_sentence = name.count(" ") > 4
+    is_sentence = name.count(" ") > _MAX_BLANKS_IN_NAME
     return is_sentence and has_sentences(cells)
 
 
@@ -236,8 +250,7 @@ def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> 
         counts = counts[is_known]
         if len(counts):
             counts[counts.argmax()] -= _padding(rare, min_count)
-    elif 0 < counts.sum() - counts.max() < min(3, min_count):
-        # The sum and the sum of squares would determine the one or two other numbers.
+    elif 0 < counts.sum() - counts.max() < min(_FEWEST_HIDDEN, min_count):
         return Sums()
     if counts.sum() < min_count:
         return Sums()

@@ -1,4 +1,8 @@
-"""Add up the summaries that several sites have sent of one column."""
+"""Combine the summaries that several sites have sent of one column.
+
+A summary has the column's type, its sums and sums of squares, and its frequent values. These functions serve the
+merging of both inputs (`merged_columns.py`) and labels (`merged_label.py`) into a common schema.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Find sites whose numbers seem to have another unit, from means and deviations alone."""
+"""Find sites whose numbers seem to have another unit, from means and deviations alone.
+
+The coordinator compares the sites' summaries of a column when it writes their common schema, and passes each doubt to
+`conflict` as a sentence. Later, each site compares its own numbers with that schema.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +23,8 @@ _FAR_DEVIATIONS = 3
 """Deviations between two means that other patients seldom explain."""
 _FEWEST_FOR_SCALE = 10
 """Fewest numbers whose mean and deviation can show another unit."""
+_MAX_VARIATION = 2
+"""Largest ratio of deviation to mean. A mean that is closer to 0 says nothing about the unit."""
 
 
 class _Scale(NamedTuple):
@@ -30,18 +36,13 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
     """Return the summaries of a column from the sites that use its usual unit. Other units would spoil the scaling.
 
     Report the other sites as a conflict. Also report a site whose column has one value that is unusual elsewhere.
+
+    Evidence: a site's mean is far from the usual one, and its deviation differs by about the same factor.
+    Limits: it misses small factors, such as miles for kilometres, and columns around 0. Very different patients can
+    cause a false report.
     """
-    scales = {}
-    for site, column in columns.items():
-        if len(column.sums) != 1 or not column.sums[0].summed:
-            continue
-        mean, deviation = moments(column.sums)
-        if not deviation and any(_is_unusual(mean, other) for other in columns.values()):
-            rows = "nearly all rows" if column.sums[0].summed < column.count else "all rows"
-            conflict(f"{name} is {mean:g} in {rows} of {site}")
-        elif deviation and mean > deviation / 2:
-            # A mean near 0 says nothing about the unit.
-            scales[site] = _Scale(mean, deviation)
+    _report_constants(name, columns, conflict)
+    scales = _scales_by_site(columns)
     if not scales:
         return columns
     ranked = sorted(scales, key=scales.__getitem__)
@@ -63,6 +64,32 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
     return {site: column for site, column in columns.items() if site not in odd}
 
 
+def _report_constants(name: str, columns: BySite, conflict: Note) -> None:
+    """Report sites that have one value where others have many, such as a cholesterol of 0 for "not measured"."""
+    for site, column in columns.items():
+        if not _has_single_numbers(column):
+            continue
+        mean, deviation = moments(column.sums)
+        if not deviation and any(_is_unusual(mean, other) for other in columns.values()):
+            rows = "nearly all rows" if column.sums[0].summed < column.count else "all rows"
+            conflict(f"{name} is {mean:g} in {rows} of {site}")
+
+
+def _scales_by_site(columns: BySite) -> dict[str, _Scale]:
+    """Return the mean and deviation of each site at which they can show a unit."""
+    scales = {}
+    for site, column in columns.items():
+        if _has_single_numbers(column):
+            mean, deviation = moments(column.sums)
+            if 0 < deviation < _MAX_VARIATION * mean:
+                scales[site] = _Scale(mean, deviation)
+    return scales
+
+
+def _has_single_numbers(column: ColumnSummary) -> bool:
+    return len(column.sums) == 1 and column.sums[0].summed > 0
+
+
 def has_other_scale(numbers: NDArray[np.floating], column: NumberColumn | QuantityLabel) -> bool:
     """Return whether a site's numbers, which have no gaps, are those of the schema times a factor.
 
@@ -80,7 +107,7 @@ def _are_far_apart(low: float, high: float, deviation: float) -> bool:
 
 def _is_multiple(scale: _Scale, usual: _Scale) -> bool:
     """Return whether a mean and its deviation differ from the usual ones by about the same, large factor."""
-    if scale.mean <= 0 or not 0 < usual.deviation < 2 * usual.mean:
+    if scale.mean <= 0 or not 0 < usual.deviation < _MAX_VARIATION * usual.mean:
         return False
     mean_factor = scale.mean / usual.mean
     deviation_factor = scale.deviation / usual.deviation

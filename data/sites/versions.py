@@ -1,4 +1,8 @@
-"""Count the rows in which two versions of a site's data differ, from a key for each row."""
+"""Count the rows in which two versions of a site's data differ.
+
+If a site sent sums over two nearly equal versions, their difference would reveal the changed rows. To notice that, it
+keeps a key, a hash of the content, for each row of the data about which it has answered.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,8 @@ def _keys_of(part: SitePart | None, source: SiteSource, columns: Sequence[str]) 
     if part is None:
         return np.empty(0, np.uint64)
     if isinstance(part, Mapping):
-        return text_keys(line for text in part.values() for line in text.splitlines() if line.strip())
+        lines = (line for text in part.values() for line in text.splitlines())
+        return text_keys(line for line in lines if line.strip())
     if not isinstance(part, Table):
         return paired_keys(source.keys_of(part, Split()), label_keys(part))
     table = part.naming(columns)
@@ -43,7 +48,7 @@ def _keys_of(part: SitePart | None, source: SiteSource, columns: Sequence[str]) 
 
 
 def differing_rows(before: Keys | int, now: Keys | int) -> int:
-    """Return the fewest rows to add, remove or edit between two versions. Of a number, only the length is known."""
+    """Return the fewest rows to add, remove or edit between two versions. An int is a version's number of rows."""
     if isinstance(before, int) or isinstance(now, int):
         return abs(_length(now) - _length(before))
     _, groups = np.unique(np.concatenate([before, now]), return_inverse=True)

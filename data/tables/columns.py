@@ -1,4 +1,8 @@
-"""Choose the input columns of a table, and describe them for its schema."""
+"""Choose the columns of a table that become a model's inputs, as entries of the table's schema.
+
+`fedbus data prepare` calls this for a table that has no schema yet. Every other column gets a reason why it is left
+out, which the user sees. An empty reason marks an input.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import as_text
 
 NOT_CHOSEN, NOT_WANTED = "not chosen", "not wanted"
-"""Reasons that the caller gave."""
+"""Reasons to leave out a column because of `--column` or `--without`."""
 _COUNT_NAMES = ("freq", "frequency", "count", "n")
 """Usual names, in lower case, of columns that count the rows that a summary of a table has merged."""
 
@@ -60,15 +64,22 @@ def select_columns(
     in_series = {name for group in series_of(names).values() for name in group}
     reasons = dict.fromkeys(names, "")
     for name in names:
-        if name in without or name in nameless:
-            reasons[name] = NOT_WANTED if name in without else "it has no name"
+        if name in without:
+            reasons[name] = NOT_WANTED
+        elif name in nameless:
+            reasons[name] = "it has no name"
         # Constant pixels at the border belong to the image. An array has its parts in one column.
         elif contents[name].numbers.ndim == 1 and (name not in in_series or contents[name].kind != "number"):
             reasons[name] = why_useless(name, contents[name])
+    return _selection_of_width(contents, reasons, values)
+
+
+def _selection_of_width(contents: Mapping[str, Content], reasons: Mapping[str, str], values: int | None) -> Selection:
+    """Select the columns without a reason to leave them out. Add constants or ids if that gives exactly `values`."""
     selection = _selection(contents, reasons)
+    if values is None or width_of(selection.columns) == values:
+        return selection
     for kept in ({CONSTANT}, {ID, ROW_NUMBER}, {CONSTANT, ID, ROW_NUMBER}):
-        if values in (None, width_of(selection.columns)):
-            break
         more = _selection(contents, {name: "" if reason in kept else reason for name, reason in reasons.items()})
         if width_of(more.columns) == values:
             return more
@@ -100,7 +111,10 @@ def _describe_column(name: str, content: Content) -> Column:
         return YesNoColumn(name=name)
     if content.kind == "words":
         return CategoryColumn(name=name, categories=_categories(content))
-    low, high = (float(np.nanmin(content.numbers)), float(np.nanmax(content.numbers))) if content.filled else (0.0, 0.0)
+    low = high = 0.0
+    if content.filled:
+        low = float(np.nanmin(content.numbers))
+        high = float(np.nanmax(content.numbers))
     if content.kind == "date":
         return DateColumn(name=name, first=str(np.datetime64(int(np.floor(low)), "D")))
     return NumberColumn(name=name, low=low, high=high, width=max(1, content.numbers[:1].size), unit=content.unit)

@@ -47,6 +47,17 @@ _FEW_WORDS = 5
 """Largest number of distinct words that are categories in any table, however short."""
 _TEXT_LENGTH = 30
 """Average number of characters above which words that hardly recur are free text."""
+_ID_DISTINCT_SHARE = 0.9
+"""Share of distinct numbers in a nameless column of ids. The rest allows for cases that were recorded twice."""
+_SMALLEST_ID = 1_000
+"""Smallest number in such a column. Distinct numbers below it are often measurements."""
+_FIRST_UNIX_TIME = 6e8
+_LAST_UNIX_TIME = 2.2e9
+"""Seconds since 1970 in the years 1989 and 2039. A wider range would include more ordinary amounts."""
+_LONGER_FIRST_PART = 1.1
+"""A part for training is at least this many times as long as the others. Cycles, such as hours, have one length."""
+_EQUAL_STEPS = 0.99
+"""Ratio of the smallest step to the largest from which steps count as equal. Large steps may have been rounded."""
 
 
 @dataclass(frozen=True)
@@ -109,13 +120,7 @@ def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *,
     if kind == "words":
         return Content(kind, np.empty(0), cells if isinstance(cells, Cells) else distinct_cells(cells))
     if isinstance(cells, np.ndarray):
-        numbers = _typed(kind, cells)
-        too_large = np.abs(numbers) > np.finfo(np.float32).max if numbers.dtype.kind == "f" else np.zeros(1, bool)
-        if not too_large.any():
-            return Content(kind, numbers)
-        row = int(np.argwhere(too_large)[0][0])
-        count = int(np.count_nonzero(too_large))
-        return Content(kind, np.where(too_large, np.nan, numbers), None, count, (row, cells[row]))
+        return _read_array(kind, cells)
     cells = cells.without(NONE)
     match kind:
         case "number":
@@ -131,6 +136,19 @@ def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *,
     first = int(unreadable[0])
     example = cells.first_row(first), cells.values[first]
     return Content(kind, cells.spread(numbers), cells, int(cells.counts[unreadable].sum()), example)
+
+
+def _read_array(kind: CellKind, column: NDArray[Any]) -> Content:
+    """Read a column that already has a type. Numbers beyond float32 count as unreadable."""
+    numbers = _typed(kind, column)
+    if numbers.dtype.kind != "f":
+        return Content(kind, numbers)
+    too_large = np.abs(numbers) > np.finfo(np.float32).max
+    if not too_large.any():
+        return Content(kind, numbers)
+    row = int(np.argwhere(too_large)[0][0])
+    count = int(np.count_nonzero(too_large))
+    return Content(kind, np.where(too_large, np.nan, numbers), unreadable=count, example=(row, column[row]))
 
 
 def _typed(kind: CellKind, column: NDArray[Any]) -> NDArray[Any]:
@@ -151,22 +169,33 @@ def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
             return read_as(kinds.get(column.dtype.kind, "number"), column, notation)
         column = distinct_cells(column)
     values = column.values
-    start = {str(value).lower() for value in values[:_PEEKED_CELLS]}
-    if start <= YES | NO and len(start & YES) == len(start & NO) == 1:
+    first_words = {str(value).lower() for value in values[:_PEEKED_CELLS]}
+    if first_words <= YES | NO and len(first_words & YES) == len(first_words & NO) == 1:
         return read_as("yes-no", column, notation)
     words = read_as("words", column, notation)
-    if not values or any(isinstance(value, str) and is_code(value) for value in values):
+    has_codes = any(isinstance(value, str) and is_code(value) for value in values)
+    if has_codes or not values:
         return words
+    return _as_numbers_or_dates(column, words, notation) or words
+
+
+def _as_numbers_or_dates(column: Cells, words: Content, notation: Notation) -> Content | None:
+    """Read a column of text as numbers or dates, if enough cells allow it. `words` is the same column read as words."""
     amounts = without_unit(column)
-    peeked = Cells(amounts.values[:_PEEKED_CELLS], np.arange(min(_PEEKED_CELLS, len(values))))
+    first_values = amounts.values[:_PEEKED_CELLS]
+    peeked = Cells(first_values, np.arange(len(first_values)))
     for kind in _AMOUNT_KINDS:
-        if 2 * read_as(kind, peeked, notation, unit="").filled > len(peeked.values):
-            content = read_as(kind, amounts, notation, unit="")
-            # Where many cells are words, a column has categories if they recur, and mistakes if only a few differ.
-            has_ids = kind == "number" and sum(str(value)[:1].isalpha() for value in peeked.values) > _MAX_MISTAKES
-            if content.filled >= READABLE_SHARE * words.filled or (2 * words.distinct > words.filled and not has_ids):
-                return content
-    return words
+        if 2 * read_as(kind, peeked, notation, unit="").filled <= len(first_values):
+            continue
+        content = read_as(kind, amounts, notation, unit="")
+        if content.filled >= READABLE_SHARE * words.filled:
+            return content
+        # Many cells are unreadable. They are mistakes unless the column has categories or ids.
+        has_categories = 2 * words.distinct <= words.filled
+        has_ids = kind == "number" and sum(str(value)[:1].isalpha() for value in first_values) > _MAX_MISTAKES
+        if not (has_categories or has_ids):
+            return content
+    return None
 
 
 class Contents(Mapping[str, Content]):
@@ -181,7 +210,7 @@ class Contents(Mapping[str, Content]):
         if name not in self._read:
             cells = self.table.cells(name)
             content = _content_of(cells, self.notation)
-            # Two codes need no more than one value.
+            # The file declares these numbers to be categories. Two of them fit into one input as they are.
             is_coded = name in self.table.nominal and (content.distinct > 2 or content.unreadable > 0)
             self._read[name] = read_as("words", cells, self.notation) if is_coded else content
         return self._read[name]
@@ -230,9 +259,14 @@ def is_id(name: str, content: Content) -> bool:
 
 
 def may_be_id(name: str, content: Content) -> bool:
-    """Return whether whole numbers may be ids: by their name, or as large, distinct ones in a nameless first column."""
+    """Return whether whole numbers may be ids, which is too uncertain to leave them out of a prepared dataset.
+
+    Evidence: a name such as "sample number", or large, distinct numbers in the first column of a file without a header.
+    Limits: it is wrong about prices or incomes in such a first column.
+    """
     if name == "column 1" and _are_whole(content):
-        return content.distinct > 0.9 * content.filled and bool(np.nanmin(content.numbers) >= 1_000)
+        are_distinct = content.distinct > _ID_DISTINCT_SHARE * content.filled
+        return are_distinct and bool(np.nanmin(content.numbers) >= _SMALLEST_ID)
     return _SERIAL_NAME.fullmatch(name) is not None and _are_whole(content)
 
 
@@ -240,8 +274,9 @@ def may_be_time(content: Content) -> bool:
     """Return whether all numbers of a column may be Unix times from 1989 to 2039, in seconds or milliseconds."""
     if not _are_whole(content):
         return False
-    low, high = float(np.nanmin(content.numbers)), float(np.nanmax(content.numbers))
-    return any(low > 6e8 * unit and high < 2.2e9 * unit for unit in (1, 1_000))
+    low = float(np.nanmin(content.numbers))
+    high = float(np.nanmax(content.numbers))
+    return any(low > _FIRST_UNIX_TIME * unit and high < _LAST_UNIX_TIME * unit for unit in (1, 1_000))
 
 
 def _are_whole(content: Content) -> bool:
@@ -259,18 +294,27 @@ def has_sentences(cells: Any) -> bool:
 
 
 def is_row_number(content: Content) -> bool:
-    """Return whether the sorted numbers of a column are whole and have equal distances, or count merged parts."""
+    """Return whether a column numbers the rows.
+
+    Evidence: its whole numbers have equal steps when sorted, or count each of a few merged parts.
+    Limits: it misses row numbers after rows were deleted, and is wrong about a grid such as one row for each year.
+    """
     if not _are_whole(content):
         return False
-    numbers = content.numbers
-    starts = np.flatnonzero(numbers == numbers[0])
-    lengths = np.diff(starts, append=len(numbers))
-    # The parts for training, validation and test each count from the start. Cycles, such as hours, have one length.
-    are_parts = len(starts) in (2, 3) and numbers[0] in (0, 1) and lengths[0] > 1.1 * lengths[1:].max()
-    if are_parts and np.count_nonzero(np.diff(numbers) != 1) == len(starts) - 1:
+    if _counts_merged_parts(content.numbers):
         return True
     steps = np.diff(np.sort(content.numbers[~np.isnan(content.numbers)].astype(np.float64)))
-    return bool(steps.min() > 0.99 * steps.max() > 0)
+    return bool(steps.min() > _EQUAL_STEPS * steps.max() > 0)
+
+
+def _counts_merged_parts(numbers: NDArray[Any]) -> bool:
+    """Return whether numbers count from 0 or 1 two or three times, as in merged parts for training and test."""
+    starts = np.flatnonzero(numbers == numbers[0])
+    if len(starts) not in (2, 3) or numbers[0] not in (0, 1):
+        return False
+    lengths = np.diff(starts, append=len(numbers))
+    jumps = np.count_nonzero(np.diff(numbers) != 1)
+    return bool(jumps == len(starts) - 1 and lengths[0] > _LONGER_FIRST_PART * lengths[1:].max())
 
 
 def series_of(names: Iterable[str]) -> dict[str, list[str]]:

@@ -35,15 +35,18 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
 
     Raises TableError if a column is missing, or if most of its cells cannot be read as its type.
     """
-    if missing := [column.name for column in columns if column.name not in table.columns]:
+    missing = [column.name for column in columns if column.name not in table.columns]
+    if missing:
         raise TableError(
             f"{table.source} has no column {some_of(missing)}; its columns are {table.names}",
             hint="use the same column names in both tables, or choose columns with --column, once for each",
         )
     values = np.empty((len(table), width_of(columns)), np.float32)
-    unknown, unreadable, outside = [], [], []
-    for column, at in positions_of(columns):
-        target = values[:, at]
+    unknown = []
+    unreadable = []
+    outside = []
+    for column, positions in positions_of(columns):
+        target = values[:, positions]
         kind: CellKind = "words" if isinstance(column, CategoryColumn) else column.type
         content = contents[column.name]
         unit = column.unit if isinstance(column, NumberColumn) else ""
@@ -103,7 +106,9 @@ def _check_readable(table: Table, name: str, content: Content, unit: str) -> lis
     if not content.unreadable:
         return []
     row, cell = content.example
-    kind = {"number": "finite number", "date": "date"}.get(content.kind, "yes or no") + (f" in {unit}" if unit else "")
+    kind = {"number": "finite number", "date": "date"}.get(content.kind, "yes or no")
+    if unit:
+        kind += f" in {unit}"
     if content.filled < READABLE_SHARE * (content.filled + content.unreadable):
         raise TableError(
             f"{table.source}, {table.row(row)}, column {name}: {quoted(cell)} is not a {kind}",

@@ -1,4 +1,8 @@
-"""Recognise filled gaps among the encoded values of a table. They have the value of their column's `gap`."""
+"""Recognise empty cells (gaps) in a table's examples after they have been filled and standardised.
+
+A gap is filled with the `gap` value of its column in the schema. Missing values are often informative, so models for
+tables compare each input with that value to get a flag for gaps.
+"""
 
 from __future__ import annotations
 

@@ -90,19 +90,24 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
     """Return cells as float64 [n], with NaN for everything except finite numbers."""
     import pandas
 
-    known = [value if isinstance(value, int | float | str) else None for value in values]
+    # pandas reads plain numbers quickly. Only the remaining texts go through the patterns.
+    simple = [value if isinstance(value, int | float | str) else None for value in values]
     if decimal == ",":
-        known = [None if isinstance(value, str) else value for value in known]
-    numbers = np.array(pandas.to_numeric(pandas.Series(known, dtype=object), errors="coerce"), np.float64)
+        simple = [None if isinstance(value, str) else value for value in simple]
+    numbers = np.array(pandas.to_numeric(pandas.Series(simple, dtype=object), errors="coerce"), np.float64)
     # pandas reads codes such as 01234, too.
-    numbers[[index for index, value in enumerate(known) if isinstance(value, str) and is_code(value)]] = np.nan
+    for index, value in enumerate(simple):
+        if isinstance(value, str) and is_code(value):
+            numbers[index] = np.nan
     texts = {
         index: values[index] for index in np.flatnonzero(np.isnan(numbers)).tolist() if isinstance(values[index], str)
     }
     has_minus_behind = any(text.endswith("-") and decimal in text for text in texts.values())
     for index, text in texts.items():
         if match := _NUMBERS[decimal].fullmatch(_signed(text, whole=has_minus_behind)):
-            sign, whole, rest = match["sign"].replace("−", "-"), match["whole"] or "0", match["rest"]
+            sign = match["sign"].replace("−", "-")
+            whole = match["whole"] or "0"
+            rest = match["rest"]
             numbers[index] = float(sign + whole.replace(match["group"] or " ", "") + rest.replace(",", "."))
     numbers[~(np.abs(numbers) <= np.finfo(np.float32).max)] = np.nan
     return numbers
@@ -127,12 +132,18 @@ def find_notation(
 
     Raises QuestionError if the cells allow several notations.
     """
-    texts = {name: without_unit(cells) for name in columns if isinstance(cells := table.cells(name), Cells)}
+    cells_by_name = {name: table.cells(name) for name in columns}
+    texts = {name: without_unit(cells) for name, cells in cells_by_name.items() if isinstance(cells, Cells)}
     if decimal is None:
         decimal = _find_decimal(texts, usual=usual.decimal if usual else None, commas=table.commas)
     if day_first is None:
-        # Countries with decimal commas write the day first.
-        day_first = _find_day_first(texts, usual=usual.day_first if usual else True if decimal == "," else None)
+        usual_order = None
+        if usual:
+            usual_order = usual.day_first
+        elif decimal == ",":
+            # Countries with decimal commas write the day first.
+            usual_order = True
+        day_first = _find_day_first(texts, usual=usual_order)
     return Notation(decimal, day_first)
 
 
@@ -149,29 +160,44 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
         texts = [_signed(value) for value in cells.values if isinstance(value, str)]
         if not _has_numbers(texts[:_DECIDING_CELLS]):
             continue
-        signs = Counter[Decimal]()
-        examples: dict[Decimal, str] = {}
-        for text in texts:
-            if "." in text or "," in text:
-                readings = [sign for sign, pattern in _NUMBERS.items() if pattern.fullmatch(text)]
-                if len(readings) == 1:
-                    signs[readings[0]] += 1
-                    examples.setdefault(readings[0], text)
-                    if signs.total() == _DECIDING_CELLS:
-                        break
-        if signs:
-            sign = signs.most_common(1)[0][0]
-            proofs.setdefault(sign, (name, examples[sign]))
+        if proof := _shown_decimal(texts):
+            sign, example = proof
+            proofs.setdefault(sign, (name, example))
         elif any(map(_AMBIGUOUS_NUMBER.fullmatch, texts)):
             doubts.append((name, texts))
     if len(proofs) == 2:
-        (one, comma), (other, point) = proofs[","], proofs["."]
+        one, comma = proofs[","]
+        other, point = proofs["."]
         raise _question(f"{one} has {quoted(comma)}, but {other} has {quoted(point)}: which sign is the decimal sign?")
     if proofs:
         return next(iter(proofs))
     if usual is not None or not doubts:
         return usual or "."
     name, cells_in_doubt = doubts[0]
+    return _guess_decimal(name, cells_in_doubt, commas=commas)
+
+
+def _shown_decimal(texts: Sequence[str]) -> tuple[Decimal, str] | None:
+    """Return the decimal sign of most cells that have only one reading, and such a cell, if there is any."""
+    signs = Counter[Decimal]()
+    examples: dict[Decimal, str] = {}
+    for text in texts:
+        if "." not in text and "," not in text:
+            continue
+        readings = [sign for sign, pattern in _NUMBERS.items() if pattern.fullmatch(text)]
+        if len(readings) == 1:
+            signs[readings[0]] += 1
+            examples.setdefault(readings[0], text)
+            if signs.total() == _DECIDING_CELLS:
+                break
+    if not signs:
+        return None
+    sign, _ = signs.most_common(1)[0]
+    return sign, examples[sign]
+
+
+def _guess_decimal(name: str, cells_in_doubt: Sequence[str], *, commas: bool) -> Decimal:
+    """Return the decimal sign of a column with numbers such as 1.234 if that is safe, or raise QuestionError."""
     example = next(text for text in cells_in_doubt if _AMBIGUOUS_NUMBER.fullmatch(text))
     beside = next((text for text in cells_in_doubt if not _AMBIGUOUS_NUMBER.fullmatch(text)), None)
     if commas and (beside is None or "," in example):
@@ -201,9 +227,8 @@ def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
     texts = pandas.Series([value if isinstance(value, str) else None for value in values], dtype=object)
     left = np.flatnonzero(texts.notna())
     for _ in range(_MAX_DATE_FORMATS):
-        format_ = next(
-            filter(None, (_date_format(texts[index], day_first) for index in left[:_MAX_DATE_FORMATS].tolist())), None
-        )
+        formats = (_date_format(texts[index], day_first) for index in left[:_MAX_DATE_FORMATS].tolist())
+        format_ = next(filter(None, formats), None)
         if format_ is None:
             break
         found = pandas.to_datetime(texts[left], format=format_, errors="coerce", utc=True)
@@ -238,10 +263,12 @@ def _find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool
                 break
             if match["sign"] not in "-/" or not (match["first"] + match["second"]).isdigit() or len(match["first"]) > 2:
                 break
-            first, second = int(match["first"]), int(match["second"])
+            first = int(match["first"])
+            second = int(match["second"])
             if max(first, second) > 12:
                 return first > 12
-            doubt = doubt or (name, value)
+            if doubt is None:
+                doubt = name, value
     if doubt is None or usual is not None:
         return bool(usual)
     raise QuestionError(
@@ -259,7 +286,9 @@ def _date_format(text: str, day_first: bool) -> str | None:
     match = _DATE.fullmatch(text)
     if match is None:
         return None
-    first, second, third = match["first"], match["second"], match["third"]
+    first = match["first"]
+    second = match["second"]
+    third = match["third"]
     year = "%Y" if len(third) == 4 else "%y"
     if len(first) == 4 and first.isdigit():
         parts = "%Y", "%m", "%d"
@@ -279,17 +308,17 @@ def _time_format(text: str) -> str | None:
     match = _TIME.fullmatch(text)
     if match is None:
         return None
-    half = match["half"] or ""
-    clock = ("%I:%M" if half else "%H:%M") + (":%S" if match["seconds"] else "") + (".%f" if match["fraction"] else "")
-    zone = match["zone"] or ""
-    return (
-        match["gap"]
-        + clock
-        + half[:-2]
-        + ("%p" if half else "")
-        + zone[: len(zone) - len(zone.lstrip())]
-        + ("%z" if zone else "")
-    )
+    am_or_pm = match["half"]
+    notation = match["gap"] + ("%I:%M" if am_or_pm else "%H:%M")
+    if match["seconds"]:
+        notation += ":%S"
+    if match["fraction"]:
+        notation += ".%f"
+    if am_or_pm:
+        notation += " %p" if am_or_pm.startswith(" ") else "%p"
+    if zone := match["zone"]:
+        notation += " %z" if zone.startswith(" ") else "%z"
+    return notation
 
 
 def has_unit(text: str) -> bool:
@@ -301,7 +330,9 @@ def unit_of(text: str) -> str:
     """Return the unit of an amount, or an empty text."""
     match = _AMOUNT.fullmatch(text)
     # A number has its unit either before or behind it.
-    return "" if match is None or bool(match["currency"]) == bool(match["unit"]) else match["currency"] or match["unit"]
+    if match is None or bool(match["currency"]) == bool(match["unit"]):
+        return ""
+    return match["currency"] or match["unit"]
 
 
 def units_in(cells: Cells) -> tuple[str, ...]:

@@ -18,10 +18,10 @@ GapCodes = Mapping[str, tuple[float, ...]]
 """The numbers that stand for a gap, by column."""
 
 
-def parse_codes(given: Iterable[str | float], table: Table, label: str) -> GapCodes:
+def parse_codes(values: Iterable[str | float], table: Table, label: str) -> GapCodes:
     """Read values of `--gap-code`. A code without a column applies to all but the label. Raise TableError if wrong."""
     codes: dict[str, tuple[float, ...]] = {}
-    for text in [given] if isinstance(given, str | int | float) else given:
+    for text in [values] if isinstance(values, str | int | float) else values:
         column, _, number = str(text).rpartition("=")
         try:
             code = float(number.replace("−", "-"))
@@ -30,7 +30,10 @@ def parse_codes(given: Iterable[str | float], table: Table, label: str) -> GapCo
         if not math.isfinite(code):
             hint = "write one code such as -9, or with its column: pressure=0; repeat the option for several"
             raise TableError(f"--gap-code {quoted(text)} has no number", hint=hint)
-        names = [name for name in table.columns if (folded(name) == folded(column) if column else name != label)]
+        if column:
+            names = [name for name in table.columns if folded(name) == folded(column)]
+        else:
+            names = [name for name in table.columns if name != label]
         if not names:
             raise TableError(
                 f"{table.source} has no column {column!r}; it has {table.names}", hint="correct --gap-code"
@@ -41,13 +44,16 @@ def parse_codes(given: Iterable[str | float], table: Table, label: str) -> GapCo
 
 def without_codes(contents: Contents, codes: GapCodes) -> Table:
     """Return a table with empty cells in place of the codes. It is the same object if no cell has one."""
-    table, changed = contents.table, {}
+    table = contents.table
+    changed = {}
     for name, cells in table.columns.items():
-        if codes.get(name) and (content := contents[name]).kind == "number":
-            # The code -999.9 is another number in float32.
-            coded = np.isin(content.numbers, np.array(codes[name], np.result_type(content.numbers, np.float32)))
-            if coded.any():
-                changed[name] = np.where(coded, "" if cells.dtype == object else np.nan, cells)
+        if not codes.get(name) or contents[name].kind != "number":
+            continue
+        numbers = contents[name].numbers
+        # The code -999.9 is another number in float32.
+        coded = np.isin(numbers, np.array(codes[name], np.result_type(numbers, np.float32)))
+        if coded.any():
+            changed[name] = np.where(coded, "" if cells.dtype == object else np.nan, cells)
     return table.with_columns({**table.columns, **changed}) if changed else table
 
 
@@ -94,4 +100,5 @@ def with_joined_label(table: Table, label: str | None) -> Table:
             hint=f"train for one column at a time, or see {OTHER_DATA}",
         )
     labels = np.where(marks.any(axis=1), object_column(names)[marks.argmax(axis=1)], "")
-    return table.with_columns({**{name: it for name, it in table.columns.items() if name not in names}, label: labels})
+    others = {name: cells for name, cells in table.columns.items() if name not in names}
+    return table.with_columns({**others, label: labels})

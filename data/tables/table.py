@@ -95,7 +95,8 @@ def distinct_cells(column: NDArray[Any]) -> Cells:
     if stripped != values:
         index: dict[Any, int] = {}
         merged = [index.setdefault(value, len(index)) for value in stripped]
-        codes, stripped = np.array([*merged, -1], np.int64)[codes], list(index)
+        codes = np.array([*merged, -1], np.int64)[codes]
+        stripped = list(index)
     return Cells(stripped, codes).without(GAPS)
 
 
@@ -179,12 +180,9 @@ class Table:
         if column.dtype != object and name not in self.classes:
             return column
         if name not in self.distinct:
-            names = (
-                np.array([text or "" for text in self.texts(name, "--column")], object)
-                if name in self.classes
-                else column
-            )
-            self.distinct[name] = distinct_cells(names)
+            if name in self.classes:
+                column = np.array([text or "" for text in self.texts(name, "--column")], object)
+            self.distinct[name] = distinct_cells(column)
         return self.distinct[name]
 
     def texts(self, name: str, option: str) -> list[str | None]:
@@ -196,7 +194,8 @@ class Table:
             raise TableError(f"{self.source}: {name} has {column.shape[1:]} values in each row instead of one")
         names = self.classes.get(name)
         if names:
-            return [names[id_] if id_ is not None and 0 <= id_ < len(names) else None for id_ in column.tolist()]
+            ids = [-1 if id_ is None else id_ for id_ in column.tolist()]
+            return [names[id_] if 0 <= id_ < len(names) else None for id_ in ids]
         return [as_text(value) for value in column.tolist()]
 
     def row(self, index: int) -> str:
@@ -216,10 +215,12 @@ class Table:
         if self.sparse:
             zeros = {name: np.zeros(len(self)) for name in missing.values() if re.fullmatch(r"feature \d+", name)}
             return self.with_columns({**self.columns, **zeros})
-        renamed = {
-            name: missing.get(folded(name)) or (self.numbered and missing.get(f"column{number}")) or name
-            for number, name in enumerate(self.columns, 1)
-        }
+        renamed = {}
+        for number, name in enumerate(self.columns, 1):
+            wanted = missing.get(folded(name))
+            if not wanted and self.numbered:
+                wanted = missing.get(f"column{number}")
+            renamed[name] = wanted or name
         if len(set(renamed.values())) < len(renamed):
             return self
         return replace(
@@ -276,12 +277,13 @@ def as_column(cells: Sequence[Any]) -> NDArray[Any]:
 
     Lists of equal length become an array with further axes.
     """
-    gaps = [cell is None or (isinstance(cell, str) and not cell) for cell in cells]
+    gaps = [cell == "" if isinstance(cell, str) else cell is None for cell in cells]
     types = {type(cell) for cell, gap in zip(cells, gaps, strict=True) if not gap}
     if types and types <= {int, float}:
         with suppress(OverflowError):
-            filled = [math.nan if gap else cell for cell, gap in zip(cells, gaps, strict=True)] if any(gaps) else cells
-            return np.array(filled)
+            if not any(gaps):
+                return np.array(cells)
+            return np.array([math.nan if gap else cell for cell, gap in zip(cells, gaps, strict=True)])
     if types == {bool} and not any(gaps):
         return np.array(cells)
     if types and types <= {date, datetime}:
@@ -313,7 +315,8 @@ def as_text(value: Any) -> str | None:
 def table_of_frame(frame: Any) -> Table:
     """Return the columns of a data frame. Raise TableError if two have the same name."""
     names = [str(column) for column in frame.columns]
-    if repeated := sorted({column for column in names if names.count(column) > 1}):
+    repeated = sorted({column for column in names if names.count(column) > 1})
+    if repeated:
         raise TableError(f"the data frame has several columns named {some_of(repeated)}", hint="rename them")
     return Table("the data frame", {str(column): _frame_column(frame[column]) for column in frame.columns})
 
