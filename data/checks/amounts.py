@@ -25,15 +25,15 @@ def are_amounts(classes: Sequence[str], counts: NDArray[np.int64]) -> bool:
     """Return whether class names seem to be amounts. `counts` has the number of examples of each class.
 
     Evidence: they are whole numbers of uneven frequency that are many, far apart, or most frequent in the middle.
-    Numbers of even frequency must be far apart, and most must occur once.
-    Limits: it misses short scales, such as 1 to 5 stars. It is wrong about numbered classes with a long tail.
+    Limits: it misses evenly frequent amounts, and short scales such as 1 to 5 stars. It is wrong about numbered
+    classes with a long tail.
     """
     if len(counts) <= FEW_CLASSES or not all(map(_WHOLE_NUMBER.fullmatch, classes)):
         return False
+    if counts.max() <= _UNEVEN * counts.min():
+        return False
     numbers = np.array(classes, float)
     are_apart = np.ptp(numbers) > _WIDE_STEP * len(numbers)
-    if counts.max() <= _UNEVEN * counts.min():
-        return bool(are_apart and np.median(counts) == 1)
     thirds = np.array_split(counts[np.argsort(numbers)], 3)
     low, middle, high = (third.mean() for third in thirds)
     has_peak = middle > _PEAK * max(low, high)

@@ -52,7 +52,7 @@ _ALIKE_IN_SESSIONS = 0.85
 """Typical distance that is enough for blocks of equal length, which hardly arise by chance."""
 _MAX_COUNT_VARIATION = 0.8
 """Largest coefficient of variation of the examples per person. A measurement has frequent values and rare extremes."""
-_PERSON_NAME = re.compile(r"(volunteer|respondent|donor|subj|pat|pid|uid|mrn)( ?(id|no|nr))?|patient nbr")
+_PERSON_NAME = re.compile(r"(volunteer|respondent|donor|subj|pat|pid|uid|mrn)( ?(id|no|nr))?")
 """Column names that count here besides those of `PERSON_COLUMN`."""
 
 

@@ -8,32 +8,24 @@ from __future__ import annotations
 
 import re
 
-import numpy as np
-
 from fedbus.data.checks.advice import finding
 from fedbus.data.checks.survey import (
-    Column,
-    Numbers,
     Survey,
     words_of,
 )
 from fedbus.data.findings import Finding
 from fedbus.data.wording import OTHER_DATA
 
-_DURATION = re.compile(r"t\d?|stop|.*(time|\b(durations?|surv\w*|follow ?up|tenure|lenfol|days|weeks?|months))\b.*")
+_DURATION = re.compile(r"t\d?|stop|.*(time|\b(durations?|surv\w*|follow ?up|tenure|days|weeks?|months))\b.*")
 """Usual names of the time, as words in lower case."""
 _EVENT = re.compile(
-    r"e|d\d?|os|(\w* )?(f|fu)?stat(us)?|.*\b(events?|cens|censor\w*|dea(d|th)|died|observed|delta|relapsed?)\b.*"
+    r"e|d\d?|os|(\w* )?(fu)?stat(us)?|.*\b(events?|cens|censor\w*|dea(d|th)|died|observed|delta|relapsed?)\b.*"
 )
 """Usual names of the event."""
 _FEW_TIMES = 5
 """A survival time has more distinct values than this. Fewer are more likely visits or stages."""
 _MAX_EVENT_VALUES = 3
 """Most values of an event: censored, happened, and one competing event."""
-_MIN_SHARE_AT_END = 0.1
-"""Share of the rows with the longest time that suggests the end of a study. An ordinary maximum is rare."""
-_MIN_AGREEMENT = 0.97
-"""Agreement of a column with those rows that shows it to be the event. The rest allows for events on the last day."""
 
 
 def survival_finding(survey: Survey) -> Finding | None:
@@ -42,40 +34,28 @@ def survival_finding(survey: Survey) -> Finding | None:
     if origin is None or not origin.label or (survey.schema and survey.schema.event):
         return None
     name = words_of(survey.label)
-    if _DURATION.fullmatch(name) and len(survey.classes) > _FEW_TIMES:
-        content = origin.contents[survey.label]
-        if content.kind == "number":
-            return _censored_label(survey, training_times=content.numbers[origin.rows].ravel())
+    may_be_time = _DURATION.fullmatch(name) and len(survey.classes) > _FEW_TIMES
+    if may_be_time and origin.contents[survey.label].kind == "number":
+        return _censored_label(survey)
     if _EVENT.fullmatch(name) and len(survey.classes) <= _MAX_EVENT_VALUES:
         return _time_among_inputs(survey)
     return None
 
 
-def _censored_label(survey: Survey, training_times: Numbers) -> Finding | None:
+def _censored_label(survey: Survey) -> Finding | None:
     """Find the event beside a label that is named like a time.
 
-    Evidence: a column with few values is named like an event, or marks the rows with the longest time.
-    Limits: it knows only English names, and is wrong about an unrelated column such as "marital status".
+    Evidence: a column with few values is named like an event.
+    Limits: it misses events with other names, such as "arrest", and is wrong about "marital status".
     """
     for column in survey.columns:
-        if not 2 <= column.distinct <= _MAX_EVENT_VALUES:
-            continue
-        if _marks_end_of_study(column, training_times) or _EVENT.fullmatch(words_of(column.name)):
+        if 2 <= column.distinct <= _MAX_EVENT_VALUES and _EVENT.fullmatch(words_of(column.name)):
             evidence = (
                 f"{survey.label} seems to be a survival time, of which {column.name} tells whether it is censored"
             )
             advice = f"a regression does not learn censored times; for Cox's model and other ways, see {OTHER_DATA}"
             return finding("survival", evidence, advice)
     return None
-
-
-def _marks_end_of_study(column: Column, training_times: Numbers) -> bool:
-    """Return whether one value marks the longest time, which a study of fixed length gives to all without an event."""
-    is_at_end = training_times == training_times.max()
-    if is_at_end.mean() <= _MIN_SHARE_AT_END:
-        return False
-    flags = column.values[: len(training_times)]
-    return any(np.mean((flags == value) == is_at_end) > _MIN_AGREEMENT for value in column.tally.values)
 
 
 def _time_among_inputs(survey: Survey) -> Finding | None:

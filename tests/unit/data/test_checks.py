@@ -502,3 +502,32 @@ def test_a_daily_rhythm_that_no_input_has(r):
     rows = plain(r, time=times, label=times.hour + r.normal(size=N))
     assert [it.evidence[:16] for it in findings(rows, "--latest time")] == ["the hour of time"]
     assert findings(rows.assign(hour=times.strftime("hour %H")), "--latest time") == ()
+
+
+def test_short_phrases_beside_useless_inputs(r):
+    rows = {"a": np.arange(N) % 3, "title": [f"news of day {day}" for day in range(N)], "label": np.arange(N) % 2}
+    settle(rows, "empty", "--text title --label label")
+
+
+def test_a_frequent_minus_one_below_counts(r):
+    visits = np.where(r.random(N) < 0.3, -1, r.integers(0, 40, N))
+    settle(plain(r, visits=visits), "codes", "--gap-code visits=-1 --gaps fill")
+
+
+def test_combinations_of_labels_that_never_stand_alone(r):
+    (found,) = findings(plain(r, label=r.choice(["cat|dog", "dog|fox", "cat|fox"], N)))
+    assert "3 of 3 classes combine several labels" in found.evidence
+
+
+def test_hours_that_start_again_are_no_series(r):
+    hour = np.arange(N) % 24
+    assert findings(plain(r, hour=hour, label=hour + r.normal(0, 5, N))) == ()
+
+
+def test_masks_in_a_folder_of_their_own(r):
+    Path("scans/outlines").mkdir(parents=True)
+    for _, number, _ in photos(r):
+        mask = Image.new("L", (96, 96))
+        ImageDraw.Draw(mask).ellipse((number, 20, 50 + number, 70), fill=255)
+        mask.save(f"scans/outlines/{number}.png")
+    settle("scans", "masks", "--without outlines")
