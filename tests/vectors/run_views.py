@@ -519,6 +519,13 @@ def at_sites() -> Case:
     return case
 
 
+def with_class_sums() -> Case:
+    """Start a run whose clients send sums instead of training."""
+    case = Case(RunView(RUN))
+    case.add(run_started(config().model_copy(update={"strategy": "class-sums"})))
+    return case
+
+
 def view_cases() -> list[dict[str, Any]]:
     """Return all cases."""
     cases = [whole_run(), twice(), rejections(), between(), ahead(), failed(), out_of_range(), recorded()]
@@ -533,5 +540,6 @@ def view_cases() -> list[dict[str, Any]]:
         *(storm(seed, 100).json(f"a storm, {seed}") for seed in range(4)),
         at_sites().json("a run at sites"),
         converging_fit().json("a fit"),
+        with_class_sums().json("a run with class sums"),
         *(with_visitors(kind).json(f"a run with visitors: {kind}") for kind in KINDS),
     ]

@@ -56,16 +56,6 @@ class RunContents(TaskTraits):
     training_steps: bool = True
 
     @property
-    def visitors(self) -> bool:
-        """The earlier name of ``shared_model``."""
-        return self.shared_model
-
-    @property
-    def fit(self) -> bool:
-        """The earlier name of ``coefficients``."""
-        return self.coefficients
-
-    @property
     def named_users(self) -> bool:
         """Whether the run has a fixed list of users who keep their examples, and score each model on them."""
         return not self.labels and not self.places

@@ -226,7 +226,7 @@ class RoundView:
         """Apply one event that ``RoundRouter`` delivers to this round."""
         data = stored.event.data
         time = stored.time
-        # The rules keep the event that counts. Below, ``is data`` tells it from a repeated or contradicting one.
+        # The rules keep only the event that counts, so ``is data`` below is false for a repeated one.
         verdict = self.rules.fold(stored)
         match data:
             case RoundStarted():

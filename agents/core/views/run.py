@@ -346,7 +346,8 @@ class RunView(RunPhase):
         assert self.started is not None
         if isinstance(data, ModelEvaluated):
             if self.base is None:
-                self.base, self.base_halves = data.base, data.base_halves
+                self.base = data.base
+                self.base_halves = data.base_halves
             if data.round == 0:
                 self.base_evaluation = self.base_evaluation or data
                 return

@@ -153,7 +153,8 @@ def _by_class(labelled: LabelledUsers, details: EvaluationDetails, newest: int) 
     has_accuracy = np.isfinite(base) & np.isfinite(updated)
     counted = classes < len(has_accuracy)
     counted[counted] = has_accuracy[classes[counted]]
-    owners_counted, classes_counted = owners[counted], classes[counted]
+    owners_counted = owners[counted]
+    classes_counted = classes[counted]
     measured = np.bincount(owners_counted, minlength=len(labelled.labels))
     before, after = (
         np.bincount(owners_counted, weights=accuracy[classes_counted], minlength=len(labelled.labels))

@@ -62,7 +62,8 @@ class _Sheet:
     """A figure whose coordinates are pixels from the top left corner."""
 
     def __init__(self, audit: Audit) -> None:
-        self._audit, self._figure = audit, Figure(dpi=_DPI)
+        self._audit = audit
+        self._figure = Figure(dpi=_DPI)
         FigureCanvasAgg(self._figure)
         self._axes = self._figure.add_axes((0, 0, 1, 1))
         self._axes.set_axis_off()
@@ -116,7 +117,8 @@ class _Sheet:
         if not pixels:
             self._blank(left, top, _SIDE, "withheld")
             return
-        height, width = self._audit.height, self._audit.width
+        height = self._audit.height
+        width = self._audit.width
         values = np.frombuffer(base64.b64decode(pixels), np.uint8).reshape(height, width, -1)
         scale = _SIDE / max(height, width)
         extent = (left, left + width * scale, top + height * scale, top)

@@ -43,7 +43,8 @@ def confusion_matrices(
 
     The most frequent classes have a row and a column. If other classes were predicted, a last column sums them up.
     """
-    base, final = np.asarray(confusion.base, np.int64), np.asarray(confusion.final, np.int64)
+    base = np.asarray(confusion.base, np.int64)
+    final = np.asarray(confusion.final, np.int64)
     shown = most_frequent(base.sum(axis=1).tolist())
     columns = [_short(names[index]) for index in shown]
     matrices = [_shares(counts, shown) for counts in (base, final)]

@@ -139,8 +139,8 @@ def graph_of(model: TableModel) -> ModelProto:
     if fit_named(model.fit).is_for_estimates:
         # Such a model knows only complete rows. Each has no gap, and one known category in each column of words.
         word_columns = sum(bool(variable.levels) for variable in model.study.inputs)
-        known = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", gaps, [1]))
-        total = graph.add("Where", graph.add("Less", known, float(word_columns)), np.nan, total)
+        filled = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", gaps, [1]))
+        total = graph.add("Where", graph.add("Less", filled, float(word_columns)), np.nan, total)
     shape: list[str | int] = ["n", len(parts.constant)]
     if model.study.family != "classes":
         total = graph.add("Squeeze", total, [1])

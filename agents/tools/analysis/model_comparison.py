@@ -83,7 +83,8 @@ def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> ModelCom
     """
     models = [_open(path, artifacts) for path in (a, b)]
     (task_type_a, facts_a), (task_type_b, facts_b) = map(_describe, models)
-    task_type, classes = open_task_type(task_type_a, facts_a), facts_a.classes
+    task_type = open_task_type(task_type_a, facts_a)
+    classes = facts_a.classes
     examples, labels = _labelled(data, classes, task_type)
     if facts_b.classes != classes or task_type_b != task_type_a:
         raise ComparisonError(
@@ -107,7 +108,8 @@ def compare(
 ) -> ModelComparison:
     """Compare two models by their outputs [n, ...] for n >= 1 examples with class indices `labels` [n]."""
     first, second = (task_type.predictions(output) for output in outputs)
-    right_a, right_b = first == labels, second == labels
+    right_a = first == labels
+    right_b = second == labels
     scores = [task_type.scores(output, labels) for output in outputs]
     results = [
         ModelResult(
@@ -232,7 +234,8 @@ def _labelled(data: Path, classes: tuple[str, ...], task_type: TaskType) -> tupl
         dataset = load_dataset(data)
         if dataset.classes != classes:
             raise ComparisonError(f"{data} and the models have different classes")
-        examples, labels = dataset.examples, dataset.labels
+        examples = dataset.examples
+        labels = dataset.labels
     else:
         try:
             examples, stored_labels = task_type.decode(data.read_bytes())

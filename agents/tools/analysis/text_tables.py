@@ -94,7 +94,7 @@ def as_markdown(table: TextTable) -> str:
 def as_latex(table: TextTable) -> str:
     """Return the table as LaTeX, for the package booktabs. Its texts stay text."""
     header, *rows = [_latex_row(row) for row in (table.headings, *table.rows)]
-    columns = ("l" * table.labels).ljust(len(table.headings), "r")
+    columns = "".join("l" if index < table.labels else "r" for index in range(len(table.headings)))
     lines = [
         f"% {_latex(table.caption)}",
         r"% \usepackage{booktabs}",

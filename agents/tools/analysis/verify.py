@@ -210,14 +210,16 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
     if dataset := await _document(driver.objects, result, "the dataset", started.dataset, RunDataset):
         # This machine need not accept the run's settings. For example, it may lack the strategy.
         dispatcher.state.read_users(dataset)
-        gateway, evaluator = GatewayReplay(dataset, {}, has_updates=False), EvaluatorReplay(started, dataset, {}, None)
+        gateway = GatewayReplay(dataset, {}, has_updates=False)
+        evaluator = EvaluatorReplay(started, dataset, {}, None)
         checks += [dispatcher.check, gateway.check, evaluator.check]
         if started.config.sites:
             await _check_scores(PoolingReplay(started, dataset.classes, driver.objects), events, result)
     _check_helpers(started, events, result)
     recomputed: set[int] = set()
     for stored in events:
-        data, found = stored.event.data, list[Problem]()
+        data = stored.event.data
+        found = list[Problem]()
         has_updates = result.has_updates and getattr(data, "round", 0) >= result.first_round
         if has_updates and isinstance(data, ModelPublished):
             made = await _recompute(driver, aggregator.run.round(data.round), result)
@@ -287,13 +289,17 @@ def _contradictions(stored: Stored, replayed: object) -> Iterator[Problem]:
         return
     match data:
         case UpdateSubmitted():
-            code, what = "decision", f"the update of {data.user}: {replayed}"
+            code = "decision"
+            what = f"the update of {data.user}: {replayed}"
         case RoundFailed() if data.code is not None and isinstance(replayed, str):
-            code, what = "failure", replayed
+            code = "failure"
+            what = replayed
         case ModelPublished():
-            code, what = "unclosed", "a model was published before the round closed"
+            code = "unclosed"
+            what = "a model was published before the round closed"
         case RunFinished(status="completed"):
-            code, what = "rounds", "the run completed, but not all of its rounds have a model"
+            code = "rounds"
+            what = "the run completed, but not all of its rounds have a model"
         case RoundPlanned() | TaskAssigned() | RoundClosed():
             code = _FACTS[type(data)][0].code
             what = f"{data.TYPE} does not follow from the events before it"
@@ -320,7 +326,8 @@ async def _check_round(
     objects: Objects, aggregation: RoundAggregation, budget: Budget, result: Verification, *, has_read_updates: bool
 ) -> None:
     """Count a round's accepted updates, and report its missing rejections and objects."""
-    state, where = aggregation.state, f"round {aggregation.state.round}"
+    state = aggregation.state
+    where = f"round {aggregation.state.round}"
     for rejection in state.unpublished_rejections():
         text = f"{where}: this update does not count, but has no update.rejected event"
         result.problems.append(Problem("unsaid_refusal", text, rejection.sequence))
@@ -340,7 +347,8 @@ async def _check_round(
     # Each entry has the name of an object, its reference, and the sequence of the event to report.
     needed: list[tuple[str, Ref | None, int | None]] = []
     if not has_read_updates:
-        needed += [(f"update of {one.update.user}", one.update.update, one.sequence) for one in accepted]
+        for pending in accepted:
+            needed.append((f"update of {pending.update.user}", pending.update.update, pending.sequence))
         sums = state.answers.sums if state.answers else {}
         needed += [(f"sum of the helper {name}", answer.sum, None) for name, answer in sums.items()]
     if state.failed is not None and state.failed.code in LOST_OBJECT_CODES:

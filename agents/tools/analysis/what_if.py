@@ -120,7 +120,8 @@ class OtherAggregation:
         if self.attack is not None:
             attack = None if self.attack == "none" else self.attack
             _check_attacks(config.attack, attack)
-            changes["attack"], attackers = attack, select_hostile(attack, users) if attack else ()
+            changes["attack"] = attack
+            attackers = select_hostile(attack, users) if attack else ()
         changed = config.model_copy(update=changes)
         if changed.keeps_user_state != config.keeps_user_state:
             raise SettingsConflictError(
@@ -152,7 +153,9 @@ class AggregatedRound:
 
     def __init__(self, published: ModelPublished, aggregation: RoundAggregation, objects: Objects, before: Any) -> None:
         self.published = published
-        self._aggregation, self._objects, self._before = aggregation, objects, before
+        self._aggregation = aggregation
+        self._objects = objects
+        self._before = before
         self.users = tuple(aggregation.state.accepted())
         self.model, self.server_state = self._made()
 
@@ -205,7 +208,9 @@ def aggregate_again(
     started = recorded_start(events)
     is_same_strategy = changed.config.strategy == started.config.strategy
     run = RunAggregation(changed)
-    first, previous_model, state = first_kept_round(started, events), "", None
+    first = first_kept_round(started, events)
+    previous_model = ""
+    state = None
     other_sums: dict[Ref | None, bytes] = {}
     """The class sums that stand in for each recorded server state. Going back continues from an earlier one."""
     for stored in events:
@@ -223,7 +228,8 @@ def aggregate_again(
                 state = None
             aggregated = AggregatedRound(data, aggregation, objects, state)
             yield aggregated
-            previous_model, state = data.model.sha256, aggregated.server_state
+            previous_model = data.model.sha256
+            state = aggregated.server_state
             if started.config.has_class_sums:
                 other_sums[data.server_state] = aggregated.server_state
             aggregation.release()
@@ -313,7 +319,8 @@ class WhatIf:
         Raises:
             FedbusError: see ``start_of``; or the recording has no held-out examples, or the strategy fails.
         """
-        changed, rows = self.start_of(other), []
+        changed = self.start_of(other)
+        rows = []
         progress(0, len(self.rounds))
         with self._evaluation() as evaluate:
             for aggregated in aggregate_again(self._events, self._objects, changed, without=other.without):

@@ -19,6 +19,7 @@ from fedbus.bus.process.files import check_output, write_atomically
 MAX_NOISE = 100.0
 """Largest value of ``--noise``. With the largest clipping norm, the sampler could not draw much more."""
 _PIXELS = {"__all__": {"pixels"}}
+"""Tells pydantic to leave out the pixels of each item of a list."""
 
 
 def audit_privacy(
@@ -45,8 +46,10 @@ def audit_privacy(
     if out is not None and out.suffix.lower() != ".png":
         raise typer.BadParameter("the name must end in .png", param_hint="'--out'")
     audit = asyncio.run(_audit(run, user, number, noise))
-    if out is not None or not as_json:
-        out = out or Path(f"{Path(run).name.partition('.')[0] or audit.run}-{audit.user}.png")
+    if out is None and not as_json:
+        stem = Path(run).name.partition(".")[0] or audit.run
+        out = Path(f"{stem}-{audit.user}.png")
+    if out is not None:
         _write(audit, out)
     if as_json:
         typer.echo(audit.model_dump_json(exclude={"images": _PIXELS, "columns": {"__all__": {"pictures": _PIXELS}}}))
@@ -70,6 +73,7 @@ def _write(audit: Audit, out: Path) -> None:
 
 
 def _print(audit: Audit) -> None:
+    """Print how well each attack's pictures match the user's images and, as a control, those of strangers."""
     console.print(f"{audit.user} in round {audit.round} of {audit.run}", style="bold", soft_wrap=True)
     for name, value in audit.settings:
         console.print(f"{name}: {value}", soft_wrap=True)

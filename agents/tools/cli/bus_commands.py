@@ -1,4 +1,8 @@
-"""Write commands that connect to a running fedbus: to its broker, or for a researcher to its gateway."""
+"""Connect a command to a running fedbus.
+
+The *operator*, whom sites know as the coordinator, has a login for the broker. A *researcher* has only a token, and
+works through the gateway. Commands for the operator alone use ``connected``, and those for both use ``reached``.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +83,7 @@ def researchers_address() -> Address | None:
             )
         return None
     url = given_url or os.environ.get(_URL, "")
-    if not _keeps_secrets(url):
+    if not keeps_secrets(url):
         raise WrongUsageError(
             f"name the coordinator with --gateway or {_URL}, as in https://fl.example",
             hint="plain HTTP works only on this machine, because others on the network could read the token",
@@ -87,7 +91,8 @@ def researchers_address() -> Address | None:
     return Address(url.rstrip("/"), token, ClientSettings().ca)
 
 
-def _keeps_secrets(url: str) -> bool:
+def keeps_secrets(url: str) -> bool:
+    """Return whether a token may be sent to this address: it is valid, and uses HTTPS or stays on this machine."""
     try:
         parts = urlsplit(url)
         if not parts.hostname or parts.port == 0:

@@ -19,7 +19,8 @@ from fedbus.agents.runtime.heartbeats import DELAY
 from fedbus.agents.tools.cli.bus_view import BusView, role_order
 from fedbus.agents.tools.cli.console import one_line
 from fedbus.agents.tools.cli.stall_diagnosis import delays_of
-from fedbus.agents.tools.cli.terminal_layout import Listing, clock, columns, frame
+from fedbus.agents.tools.cli.terminal_layout import Listing, frame
+from fedbus.agents.tools.cli.terminal_text import clock, columns
 from fedbus.agents.tools.system import AGENTS
 
 WIDE = 130

@@ -22,12 +22,12 @@ def client_package(
 ) -> None:
     """Write the package for training in your own web page, as the tarball that gateways serve for npm."""
     package = ClientPackage(GatewaySettings().static_dir)
-    written = out / (NAME if unpacked else package.tarball_name)
-    files = (
-        {written / name: data for name, data in package.contents().items()}
-        if unpacked
-        else {written: package.tarball()}
-    )
+    if unpacked:
+        written = out / NAME
+        files = {written / name: data for name, data in package.contents().items()}
+    else:
+        written = out / package.tarball_name
+        files = {written: package.tarball()}
     for path, data in files.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(path, data, durable=False)

@@ -1,6 +1,9 @@
-"""The classes of commands and their groups: they import a module only when it is needed, and accept aliases.
+"""Adapt typer's commands and groups to what every command of fedbus needs.
 
-Aliases are other spellings, such as those of earlier versions. Help texts do not show them.
+- A command's module is imported only when the command is used, so that the others start fast (``lazy``).
+- Commands and options have *aliases*: other spellings, such as those of earlier versions, which no help shows.
+- ``--help`` fits on a screen, and ``--help-all`` has everything (``help_screens.py``).
+- An error names a setting by its key in backticks, which is replaced by the running command's option (``spelled``).
 """
 
 from __future__ import annotations
@@ -56,7 +59,8 @@ def _help_all_option() -> Any:
     app = typer.Typer(add_completion=False)
     app.command()(declaration)
     (option,) = get_command(app).params
-    option.callback, option.expose_value = show, False
+    option.callback = show
+    option.expose_value = False
     return option
 
 
@@ -81,7 +85,7 @@ class AliasGroup(TyperGroup):
             if not (command := self.get_command(ctx, name)).hidden:
                 heading = command.rich_help_panel if isinstance(command.rich_help_panel, str) else "Commands"
                 sections.setdefault(heading, []).append((name, first_sentence(command.help or "")))
-        options = {"Options": [option_row(each, ctx) for each in self.params]} if self.params else {}
+        options = {"Options": [option_row(option, ctx) for option in self.params]} if self.params else {}
         print_help(self, ctx, sections | options)
 
 
@@ -108,9 +112,11 @@ class AliasCommand(TyperCommand):
             with applied_options(ctx):
                 return super().invoke(ctx)
         except WrongUsageError as error:
-            raise typer.BadParameter(spelled("; ".join(filter(None, (error.message, error.hint)))), ctx) from None
+            message = "; ".join(filter(None, (error.message, error.hint)))
+            raise typer.BadParameter(spelled(message), ctx) from None
         except FedbusError as error:
-            error.args, error.hint = (spelled(error.message), *error.args[1:]), spelled(error.hint)
+            error.args = (spelled(error.message), *error.args[1:])
+            error.hint = spelled(error.hint)
             raise
         finally:
             _available_options.reset(token)
@@ -123,7 +129,8 @@ class AliasCommand(TyperCommand):
             for alias, name in aliases.items():
                 if name in option.opts:
                     hidden = copy.copy(option)
-                    hidden.opts, hidden.secondary_opts = [alias], []
+                    hidden.opts = [alias]
+                    hidden.secondary_opts = []
                     hidden.add_to_parser(parser, ctx)
         return parser
 
@@ -136,7 +143,8 @@ class _Commands(UserDict[str, Any]):
         self._headings = {name: heading for heading, commands in paths.items() for name in commands}
 
     def __getitem__(self, name: str) -> Any:
-        if isinstance(command := super().__getitem__(name), str):
+        command = super().__getitem__(name)
+        if isinstance(command, str):
             self.data[name] = command = _import_command(name, command)
             command.rich_help_panel = self._headings[name]
         return command
@@ -156,6 +164,7 @@ def _import_command(name: str, path: str) -> Any:
 
 
 def _with_own_classes(app: typer.Typer) -> typer.Typer:
+    """Make a group, its commands and its subgroups use the classes of this module."""
     if not isinstance(app.info.cls, type):
         app.info.cls = AliasGroup
     for command in app.registered_commands:

@@ -1,4 +1,8 @@
-"""``fedbus compare``: compare two methods over several seeds, with a confidence interval."""
+"""``fedbus compare``: compare two methods over several seeds, with a confidence interval.
+
+A *method* is a set of settings, and a *pair* is the two simulated runs with one seed. ``experiments`` plans the runs
+and computes the statistics. This module prints a table for each measure.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,8 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, simulate_and_show
+from fedbus.agents.tools.cli.experiment_display import simulate_and_show
+from fedbus.agents.tools.cli.experiment_options import Central, MetricNames
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
@@ -73,10 +78,10 @@ def compare(
     wanted = measures_of(metric)
     request = RunRequest.from_options(given_settings(options))
     shared = RunPreparer(TerminalListener()).fit_shared(request, needs_artifacts=not are_only_fits((first, second)))
-    given = {**shared, **Speed(together, engine, device).given()}
+    settings = {**shared, **Speed(together, engine, device).given()}
     planned = plan_comparison(
         (first, second),
-        given,
+        settings,
         seeds=seeds,
         first_seed=first_seed,
         measures=wanted,
@@ -94,19 +99,22 @@ def compare(
     write_methods(out, result.methods, "seeds")
     further = wanted[1:] if wanted else further_measures(result.finished)
     shown = [result, *(replace(result, measure=measure) for measure in further)]
-    for each in shown:
-        if each is not result:
+    for comparison in shown:
+        if comparison is not result:
             console.print()
-        if each.pairs:
-            _print(replace(each, detect=detect / each.unit.factor) if detect and each is result else each)
+        if not comparison.pairs:
+            errors.print(comparison.why_no_pairs, soft_wrap=True)
+        elif detect and comparison is result:
+            # The option is in the unit in which the first measure is shown.
+            _print(replace(comparison, detect=detect / comparison.unit.factor))
         else:
-            errors.print(each.why_no_pairs, soft_wrap=True)
+            _print(comparison)
     if state.problems:
         errors.print(f"{number_of(len(state.problems), 'runs')} failed", soft_wrap=True)
     if interrupted:
         errors.print("interrupted; the same command simulates the other seeds")
         raise typer.Exit(INTERRUPTED)
-    if state.problems or not all(each.pairs for each in shown):
+    if state.problems or not all(comparison.pairs for comparison in shown):
         raise typer.Exit(1)
 
 

@@ -8,13 +8,15 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, print_table, simulate_and_show
+from fedbus.agents.tools.cli.experiment_display import simulate_and_show
+from fedbus.agents.tools.cli.experiment_options import Central, MetricNames
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_options import ConfigFile, prepare_in_terminal, request_of
 from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.simulate import Devices
+from fedbus.agents.tools.cli.wide_table import print_table
 from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds, runs_of
 from fedbus.agents.tools.experiments.measures import FINAL, measures_of
 from fedbus.agents.tools.experiments.planned_run import Speed
@@ -53,7 +55,8 @@ def cross_validate(
 
     The folds have the users of --data and of its held-out part. Exit with 1 if a run failed.
     """
-    wanted, speed = measures_of(metric), Speed(together, engine, device)
+    wanted = measures_of(metric)
+    speed = Speed(together, engine, device)
     file = prepare_in_terminal(request_of(options, config_file))
     check_methods(out)
     check_tables(out)

@@ -1,9 +1,12 @@
-"""``fedbus data``: prepare datasets, find duplicates, partition examples across users, and import and export JSON."""
+"""``fedbus data``: the group of commands for datasets, with those that write one or convert it.
+
+A *dataset* is a folder with examples in the format that runs read, which its *manifest* describes. The options of
+``prepare`` are made from the fields of ``Preparation``, which the Python API shares.
+"""
 
 from __future__ import annotations
 
 import inspect
-import json
 from collections.abc import Callable
 from dataclasses import MISSING, replace
 from pathlib import Path
@@ -11,28 +14,24 @@ from typing import Annotated, Any, get_args
 
 import typer
 
-from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data, prepare_sources, write_datasets
 from fedbus.agents.tools.cli import labels
 from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.data_duplicates import duplicates
 from fedbus.agents.tools.cli.data_messages import (
-    SHOWN_NAMES,
     print_line,
     print_prepared,
     progress_of_steps,
     suggest_build,
     suggest_training,
 )
-from fedbus.agents.tools.cli.progress_bar import progress_bar
+from fedbus.agents.tools.cli.data_partition import partition_command
 from fedbus.agents.tools.cli.settings import SampleSettings
 from fedbus.artifacts.model_input import read_model_input
-from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 from fedbus.data.fashion_mnist import DEFAULT_SOURCE
 from fedbus.data.images import json_files
-from fedbus.data.partition import SCHEMES_HELP, class_counts, partition
-from fedbus.data.plots import counts_table, draw_counts
 from fedbus.data.preparing.options import Option, Preparation, options_of
 from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
 
@@ -58,10 +57,12 @@ def _with_options(*names: str) -> Callable[[Callable[..., None]], Callable[..., 
 
 def _parameter(option: Option) -> inspect.Parameter:
     """Return the parameter from which Typer makes an option."""
-    value_type, default = option.value_type, inspect.Parameter.empty if option.default is MISSING else option.default
+    value_type = option.value_type
+    default = inspect.Parameter.empty if option.default is MISSING else option.default
     flag = f"{option.flag}/--no-{option.flag[2:]}" if value_type == bool | None else option.flag
     if option.is_repeated:
-        value_type, default = list[str] | None, None
+        value_type = list[str] | None
+        default = None
     elif len(get_args(value_type)) > 2:
         # Typer cannot choose between types, such as a fraction and a path. It passes the text on.
         value_type = str | None
@@ -97,8 +98,8 @@ def prepare(
     and channels. Unreadable files are listed and skipped. Each row of a table becomes a vector. A text becomes windows
     of tokens, each labelled with the next token.
     """
-    given = {name: value for name, value in options.items() if value is not None}
-    request = Preparation(source, held_out=_fraction_or_source(held_out), **given)
+    chosen = {name: value for name, value in options.items() if value is not None}
+    request = Preparation(source, held_out=_fraction_or_source(held_out), **chosen)
     is_format_open = request.model is None and request.like is None
     if request.for_new_model and not is_format_open:
         raise typer.BadParameter(
@@ -114,17 +115,24 @@ def prepare(
         request = replace(request, for_new_model=False)
     if is_format_open:
         suggest_training(request, prepared)
-    if manifest.image is not None and is_format_open:
-        if manifest.classes == read_model_input(DEFAULT_ARTIFACTS).classes:
-            ignored = ", so its images have the format of this model in spite of --for-new-model"
-            print_line(
-                f"the default model can train on this dataset{ignored if request.for_new_model else ''}; to prepare it "
-                f"for another model, {'pass' if request.for_new_model else 'add'} --artifacts DIR"
-            )
-        elif len(manifest.classes) > 1:
-            suggest_build(request, prepared.folders[0])
+        if manifest.image is not None:
+            _suggest_image_model(request, manifest.classes, prepared.folders[0])
     if len(manifest.classes) < 2:
         print_line(f"training needs at least two classes; this dataset has {len(manifest.classes)}")
+
+
+def _suggest_image_model(request: Preparation, classes: tuple[str, ...], folder: Path) -> None:
+    """Print that the default model has these classes, or else how to build a large model for them."""
+    if classes != read_model_input(DEFAULT_ARTIFACTS).classes:
+        if len(classes) > 1:
+            suggest_build(request, folder)
+    elif request.for_new_model:
+        print_line(
+            "the default model can train on this dataset, so its images have the format of this model in spite of "
+            "--for-new-model; to prepare it for another model, pass --artifacts DIR"
+        )
+    else:
+        print_line("the default model can train on this dataset; to prepare it for another model, add --artifacts DIR")
 
 
 @app.command()
@@ -184,88 +192,8 @@ def _fraction_or_source(text: str | None) -> float | Path | None:
     raise typer.BadParameter(f"--held-out is a fraction between 0 and 1, or an existing source, not {text}")
 
 
-@app.command()
-def duplicates(
-    folders: Annotated[
-        list[Path],
-        typer.Argument(
-            help="Folders of images. --remove keeps one image of each group: the largest in the first folder."
-        ),
-    ],
-    distance: Annotated[
-        int,
-        typer.Option(min=0, max=32, help="Largest number of differing bits in the 64-bit hashes of near duplicates."),
-    ] = 6,
-    out: Annotated[Path | None, typer.Option("--out", "-o", help="Write the groups to this JSON file.")] = None,
-    remove: Annotated[
-        bool, typer.Option("--remove", help="Move all but the first image of each group to FOLDER.duplicates.")
-    ] = False,
-) -> None:
-    """Find exact and near duplicates among the images of one or more folders."""
-    from fedbus.data.images.duplicates import find_duplicates, move_duplicates
-
-    if out is not None:
-        check_output(out, r'\{\s*"distance": \d+,\s*"compared":')
-    with progress_bar("comparing") as advance:
-        report = find_duplicates(folders, distance=distance, progress=advance)
-    for group in report.groups:
-        print_line(f"{group.kind}{', across folders' if group.across else ''}:")
-        for index, image in enumerate(group.images):
-            note = "kept" if index == 0 else f"{image.distance} bits"
-            print_line(f"  {Path(image.folder) / image.path}  {image.width}x{image.height}  {note}")
-    surplus = sum(len(group.images) - 1 for group in report.groups)
-    print_line(
-        f"{report.compared} images compared, {len(report.groups)} groups of duplicates, {surplus} can be removed"
-    )
-    if mixed := sum(len({Path(it.path).parent.name for it in group.images}) > 1 for group in report.groups):
-        print_line(f"{mixed} of the groups span subfolders; if these are classes, check the labels of these images")
-    if report.unreadable:
-        print_line(f"{len(report.unreadable)} files could not be compared")
-    for file in report.unreadable[:SHOWN_NAMES]:
-        print_line(f"  {Path(file.folder) / file.path}: {file.reason}")
-    if out is not None:
-        # ASCII escapes preserve file names that are not valid UTF-8.
-        write_atomically(out, (json.dumps(report.model_dump(), indent=1) + "\n").encode())
-    if remove:
-        moved = move_duplicates(report)
-        print_line(f"{len(moved)} images moved" + (f", the first to {moved[0][1]}" if moved else ""))
-
-
-@app.command("partition")
-def partition_command(
-    dataset: Annotated[Path, typer.Argument(help="Dataset folder.")],
-    users: Annotated[int, typer.Option(min=1, help="Number of users to partition the examples across.")] = 100,
-    examples: Annotated[int, typer.Option("--examples", min=1, help=all_settings()["images_per_user"].help)] = 20,
-    scheme: Annotated[str, typer.Option(help=f"Partition scheme: {SCHEMES_HELP}.")] = "iid",
-    seed: Annotated[int, typer.Option(min=0, help="Random seed. The same seed gives the same result.")] = 0,
-    out: Annotated[
-        Path | None, typer.Option("--out", "-o", help="Write the example ids of each user to this JSON file.")
-    ] = None,
-    picture: Annotated[
-        Path | None, typer.Option("--picture", help="Draw the class counts of each user into this PNG file.")
-    ] = None,
-) -> None:
-    """Show how a partition scheme distributes classes across users."""
-    if out is not None:
-        check_output(out, r'\{\s*"scheme": "[^"]*",\s*"seed":')
-    if picture is not None:
-        check_output(picture, r"\x89PNG.*Matplotlib")
-    loaded = load_dataset(dataset)
-    owned = partition(loaded, users, examples, scheme, seed=seed)
-    width = max(3, len(str(users - 1)))
-    names = [f"user-{index:0{width}d}" for index in range(users)]
-    counts = class_counts(owned, loaded.labels, len(loaded.classes))
-    console.print(counts_table(counts, names, loaded.classes))
-    unused = len(loaded.labels) - sum(map(len, owned))
-    if unused and scheme.startswith(("by-user", "by-folder")) and examples in map(len, owned):
-        print_line(f"{unused:,} examples are not used: a user has at most {examples:,} of them (--examples)")
-    if out is not None:
-        ids = [entry.id for entry in loaded.manifest.images]
-        owned_ids = {name: [ids[index] for index in indices] for name, indices in zip(names, owned, strict=True)}
-        content = {"scheme": scheme, "seed": seed, "users": owned_ids}
-        write_atomically(out, (json.dumps(content, ensure_ascii=False, indent=1) + "\n").encode())
-    if picture is not None:
-        draw_counts(counts, names, loaded.classes, picture, title=f"{loaded.manifest.name}, {scheme}")
+app.command()(duplicates)
+app.command("partition")(partition_command)
 
 
 @app.command()

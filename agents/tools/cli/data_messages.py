@@ -1,4 +1,8 @@
-"""Messages about prepared datasets: what they contain, what was skipped, and which command comes next."""
+"""Tell the user about a prepared dataset: what it contains, what was skipped, and which command comes next.
+
+``fedbus data prepare`` and the commands that prepare raw data on their way print these. A ``Preparation`` is the
+request, and ``PreparedData`` its result: the users' dataset and, if some examples are held out, a second one.
+"""
 
 from __future__ import annotations
 
@@ -87,14 +91,18 @@ def suggest_training(request: Preparation, prepared: PreparedData) -> None:
     No training is suggested for data that fedbus suggests no model for: those with fewer than two classes, and texts
     for language models.
     """
-    manifest, suitable, is_divided = prepared.manifests[0], prepared.suitable, len(prepared.folders) > 1
+    manifest = prepared.manifests[0]
+    suitable = prepared.suitable
+    is_divided = len(prepared.folders) > 1
     is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and labels_in(manifest.images)
     if suitable is not None and manifest.image is not None:
         print_line(
             f"These images were reduced to {_described(manifest.image)}, as the default model takes them. To keep "
             f"{_described(suitable)} for a new model:"
         )
-        held_out = request.held_out or (HELD_OUT_SHARE if is_trainable and not is_divided else None)
+        held_out = request.held_out or None
+        if held_out is None and is_trainable and not is_divided:
+            held_out = HELD_OUT_SHARE
         print_line(f"  {prepare_command(replace(request, held_out=held_out, for_new_model=True))}")
     if not is_trainable:
         return
@@ -127,12 +135,16 @@ def prepare_command(request: Preparation) -> str:
     """Return the command line of a preparation, with all options that do not have their default."""
     command = ["fedbus", "data", "prepare", str(request.source), "-o", str(request.out)]
     for name, option in options_of(Preparation).items():
-        if name == "out" or (value := getattr(request, name)) == option.default:
+        value = getattr(request, name)
+        if name == "out" or value == option.default:
             continue
         if isinstance(value, bool):
             command.append(option.flag if value else f"--no-{option.flag[2:]}")
+        elif option.is_repeated:
+            for entry in value:
+                command += [option.flag, str(entry)]
         else:
-            command += [part for one in (value if option.is_repeated else [value]) for part in (option.flag, str(one))]
+            command += [option.flag, str(value)]
     return shlex.join(command)
 
 

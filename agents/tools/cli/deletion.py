@@ -1,4 +1,8 @@
-"""``fedbus site withdraw`` and ``fedbus run delete``: erase data from the server."""
+"""Erase data from the server, after a confirmation: ``fedbus site withdraw`` and ``fedbus run delete``.
+
+A site's influence cannot be removed from a model. So a withdrawal lists the models that contain it. A run can start
+from another one's model, and the *lineage* follows these links back to the untrained model.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ import typer
 
 from fedbus.agents.core.rounds.protected_settings import fewest_users, has_same_protection
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.deletion.removal import (
     Erased,
     check_deletion,
@@ -135,7 +140,7 @@ def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
     if len(sites) < fewest_users(config):
         return "Too few of its sites are left for masks. Start a new run, with more sites or without masks."
     words = ["fedbus run start --from", first.started.run]
-    if not config.fit:
+    if contents_of(first.started).interim_models:
         words.append("--round 0")
     if first is not run:
         words.append(f"--rounds {sum(number for _, number in ancestry)}")

@@ -1,4 +1,7 @@
-"""``fedbus dlq``: inspect and retry dead letters."""
+"""``fedbus dlq``: manage the dead letters, which are the events that an agent could not process.
+
+A letter is named by the stream sequence of its event. To *settle* one is to remove it from the list for good.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,8 @@ async def dlq_list(
     """List dead letters with the reasons why processing failed."""
     async with connected("dlq") as bus:
         if all_:
-            count = len(letters := await bus.dead_letters())
+            letters = await bus.dead_letters()
+            count = len(letters)
         else:
             letters, count = await bus.list_dead_letters(FIRST_SHOWN, NEWEST_SHOWN)
     table = plain_table(("sequence", "when", "agent", "event and reason"))
@@ -155,7 +159,8 @@ def _with_sequence(letters: list[DeadLetter], sequence: int) -> list[DeadLetter]
     Raises:
         DeadLetterUnknownError: the event has no dead letter.
     """
-    if matching := [letter for letter in letters if letter.sequence == sequence]:
+    matching = [letter for letter in letters if letter.sequence == sequence]
+    if matching:
         return matching
     raise DeadLetterUnknownError(f"there is no dead letter {sequence}", hint="fedbus dlq list shows all")
 
@@ -167,7 +172,8 @@ async def _why_settled(bus: Bus, letter: DeadLetter) -> str | None:
     result is also ``None`` for a dead letter of any other event.
     """
     stored = await bus.find(letter.subject) if letter.consumer == "dispatcher" else None
-    if stored is None or not isinstance(request := stored.event.data, RoundStarted):
+    request = stored.event.data if stored else None
+    if not isinstance(request, RoundStarted):
         return None
     if (ended := await end_of(bus, request.run)) is not None:
         return finished_run_sentence(request.run, ended)

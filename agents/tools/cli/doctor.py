@@ -64,7 +64,15 @@ def doctor() -> None:
 
 def lines_about(finding: Finding) -> Iterator[str]:
     """Return a line with the result, and one with advice if the check failed, as rich markup."""
-    mark, style = ("ok", "green") if finding.good else ("missing", "red") if finding.needed else ("note", "yellow")
+    if finding.good:
+        mark = "ok"
+        style = "green"
+    elif finding.needed:
+        mark = "missing"
+        style = "red"
+    else:
+        mark = "note"
+        style = "yellow"
     # Some programs print their name before their version, but the line already starts with the name.
     result = finding.result.removeprefix(finding.name).lstrip(": ")
     yield f"[{style}]{mark:<9}[/]{escape(f'{finding.name}: {result}')}"
@@ -113,7 +121,8 @@ def _nats_server() -> str:
 
 async def _broker() -> Finding:
     """Check the version of the broker of ``NATS_URL``. One that cannot be reached is only a note."""
-    name, settings = "broker of NATS_URL", BrokerDiscovery(OPERATOR).settings
+    name = "broker of NATS_URL"
+    settings = BrokerDiscovery(OPERATOR).settings
     try:
         async with open_connection(settings, name="doctor", wait_s=BROKER_S, on_waiting=None) as link:
             if warning := check_server_version(link.server_version, link.settings.place):
@@ -129,6 +138,7 @@ def _engine() -> str:
 
 
 def _checked(name: str, check: Callable[[], str]) -> Finding:
+    """Run a check, which returns its result or raises a ``FedbusError`` with advice."""
     try:
         return Finding(name, True, check())
     except FedbusError as error:
@@ -166,7 +176,8 @@ def can_build_page(version: str) -> bool:
 def _proxies() -> Iterator[Finding]:
     """Report proxies that environment variables set, without their logins."""
     proxies = getproxies_environment()
-    if addresses := sorted({url.rpartition("@")[2] for scheme, url in proxies.items() if scheme != "no"}):
+    addresses = sorted({url.rpartition("@")[2] for scheme, url in proxies.items() if scheme != "no"})
+    if addresses:
         advice = "fedbus does not use the proxy for addresses of this machine, such as 127.0.0.1"
         yield Finding("proxy in the environment", False, ", ".join(addresses), advice, needed=False)
 

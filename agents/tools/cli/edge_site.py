@@ -1,4 +1,8 @@
-"""``fedbus site prepare`` and ``up``: edge sites, which run their own broker beside the hub, the main fedbus."""
+"""Set up and run an edge site: ``fedbus site prepare`` and ``fedbus site up``.
+
+An *edge* keeps its users' examples, and runs its own broker, labeller and gateway. Its broker is a NATS leaf node of
+the *hub*, the main fedbus. The sites of ``fedbus site join`` are something else, and replace edges.
+"""
 
 from __future__ import annotations
 
@@ -98,7 +102,7 @@ def up(
     mix = given_clients(clients)
     check_clients(mix)
     configure("site")
-    # The site's labeller publishes the labels of an open run as soon as it has joined.
+    # The edge's labeller publishes the labels of an open run as soon as it has joined.
     print_notice(SEEN_BY_EDGES)
     print_notice(REPLACED)
     store = folder / DEFAULT_STORE

@@ -86,7 +86,8 @@ def rare_tables(result: ModelComparison) -> list[Table]:
     if not result.a.measures or not rare:
         return []
     table = _empty_table()
-    a, b = result.a.by_class.measures, result.b.by_class.measures
+    a = result.a.by_class.measures
+    b = result.b.by_class.measures
     for index in rare[:SHOWN_RARE_CLASSES]:
         table.add_row(f"examples of {result.classes[index]}", *[str(examples[index])] * 2, "")
         for measure in CLASS_MEASURES:
@@ -104,7 +105,8 @@ def comparison_table(result: ModelComparison) -> Table:
     For models that estimate a quantity, return a table with R², mean absolute error and loss.
     """
     table = _empty_table()
-    a, b = result.a.score, result.b.score
+    a = result.a.score
+    b = result.b.score
     _add_change(table, a.metric, a.value, b.value)
     table.add_row("loss", f"{a.loss:.4f}", f"{b.loss:.4f}", f"{b.value_and_loss[1] - a.value_and_loss[1]:+.4f}")
     for key, measure in MEASURES.items():

@@ -256,7 +256,8 @@ def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
 def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     """Return a model's main score and its gain over the base model, its other scores, and the figures of its round."""
     metric = data.updated.metric
-    before, after = metric.of(data.base), metric.of(data.updated)
+    before = metric.of(data.base)
+    after = metric.of(data.updated)
     examples = f"held-out {noun_of(view)}"
     if data.users:
         examples += f" of {number_of(len(data.users), 'sites')}"

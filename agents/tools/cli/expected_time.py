@@ -1,4 +1,8 @@
-"""Estimate how long a run takes whose model has frozen layers, before it starts."""
+"""Estimate how long a run takes whose model has frozen layers, so that ``fedbus demo`` can say so before it starts.
+
+The frozen layers (the *prefix*) take most of the time, and clients cache their outputs, the *features*. So round 1 is
+slow, and later rounds are fast. The estimate times one example on this machine, and scales that up.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +19,17 @@ from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.artifacts.manifest import VIT_PREFIX, artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, load_dataset
 
-# These are rough values from the main job.
+# These are rough values from fine-tuning a ViT on photos.
 WRONG_SHARE = 0.25
-"""Share of the examples that get copies."""
-BROWSER_FACTOR, KERNELS_FACTOR = 4.0, 0.9
-"""How much longer a browser takes for frozen layers than a native client: in general, and for a ViT."""
-LABEL_S, TASK_S = 0.13, 0.1
-"""Seconds in which a core labels an image with ResNet-50, and seconds of a task whose features are known."""
+"""Share of the examples that the model gets wrong. Only these get augmented copies."""
+BROWSER_FACTOR = 4.0
+"""The time of a browser for frozen layers, as a multiple of a native client's."""
+KERNELS_FACTOR = 0.9
+"""The same for a ViT, for which fedbus has its own WebAssembly kernels."""
+LABEL_S = 0.13
+"""Seconds in which a core labels an image with ResNet-50."""
+TASK_S = 0.1
+"""Seconds of a task whose features are cached."""
 SHORTEST_S = 60.0
 """Shorter runs need no estimate."""
 
@@ -32,23 +40,39 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
     Args:
         labels_held_out: whether the held-out examples beside the users' dataset still need their labels.
     """
-    manifest, steps, cores = load_manifest(sources.artifacts, verify=False), config.steps, available_cores()
+    manifest = load_manifest(sources.artifacts, verify=False)
+    steps = config.steps
+    cores = available_cores()
     if "prefix" not in manifest.files or mix == ClientMix():
         return ""
     engine = open_engine(manifest, artifact_paths(manifest, sources.artifacts))
     example = np.ones((1, *manifest.model.input_shape), np.float32)
     native_s = min(timeit.repeat(lambda: engine.features(example), number=1, repeat=3))
-    each_s = native_s * ((KERNELS_FACTOR if VIT_PREFIX in manifest.files else BROWSER_FACTOR) if mix.browser else 1)
+    example_s = native_s
+    if mix.browser:
+        example_s *= KERNELS_FACTOR if VIT_PREFIX in manifest.files else BROWSER_FACTOR
+
     count = min(config.users * config.images_per_user, len(load_dataset(sources.users, verify=False)))
-    copies = WRONG_SHARE * steps.augmentations / (2 if config.training.corrections == "fast" else 1)
-    first_s = count * config.fraction * (1 + copies) * each_s / min(cores, mix.native + cores * mix.browser)
+    copies = WRONG_SHARE * steps.augmentations
+    if config.training.corrections == "fast":
+        copies /= 2
+    # A native client uses one core, and a browser can use all.
+    busy_cores = min(cores, mix.native + cores * mix.browser)
+    first_s = count * config.fraction * (1 + copies) * example_s / busy_cores
+
     held_out = len(load_dataset(sources.users.parent / HELD_OUT, verify=False)) if labels_held_out else 0
-    # The evaluator measures the base model during the labelling.
-    labels_s = ((count + held_out) * LABEL_S + held_out * native_s) / cores * (config.labelling.provider == "model")
+    labels_s = 0.0
+    if config.labelling.provider == "model":
+        # The evaluator measures the base model during the labelling.
+        labels_s = ((count + held_out) * LABEL_S + held_out * native_s) / cores
     later_s = (config.rounds - 1) * config.selected_users * TASK_S
     if labels_s + first_s < SHORTEST_S:
         return ""
-    parts = {"labelling": labels_s, "round 1": first_s, "the other rounds": later_s}
+    return _sentence({"labelling": labels_s, "round 1": first_s, "the other rounds": later_s}, config, mix)
+
+
+def _sentence(parts: dict[str, float], config: RunConfig, mix: ClientMix) -> str:
+    """Describe the total time, and the seconds of each part of the run."""
     times = ", ".join(f"{name} {about(seconds).removeprefix('about ')}" for name, seconds in parts.items() if seconds)
     waiting = ", and the time of the API that labels" if config.labelling.provider == "openai" else ""
     later = "later rounds reuse the results"

@@ -1,23 +1,24 @@
-"""Show the progress of a sweep, comparison or cross-validation, live or as a line per run, and then its table."""
+"""Simulate the runs of a sweep, comparison or cross-validation with a display of their progress.
+
+A terminal gets a live bar with the running runs, and a log gets a line for each run that ends.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import time
 from collections.abc import Callable, Sequence
-from typing import Annotated
 
-import typer
-from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.tools.analysis.text_tables import TextTable, ruled_table
-from fedbus.agents.tools.cli.console import console, errors, one_line, print_warnings
+from fedbus.agents.tools.cli.console import errors, one_line, print_warnings
 from fedbus.agents.tools.cli.interruption import Interruption
 from fedbus.agents.tools.cli.run_options import print_notices
-from fedbus.agents.tools.cli.terminal_layout import bar, clock, is_plain
+from fedbus.agents.tools.cli.terminal_layout import is_plain
+from fedbus.agents.tools.cli.terminal_text import bar, clock
+from fedbus.agents.tools.cli.wide_table import print_table as print_table  # MOVED
 from fedbus.agents.tools.experiments.execution import (
     ExperimentProgress,
     RunDone,
@@ -25,10 +26,8 @@ from fedbus.agents.tools.experiments.execution import (
     RunProgress,
     simulate_runs,
 )
-from fedbus.agents.tools.experiments.measures import FORMS, measures_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, findings_of, notices_of
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.bus.errors import FedbusError
 
 BAR_WIDTH = 24
 """Characters of the progress bar."""
@@ -36,61 +35,6 @@ PER_SECOND = 4
 """How often the display is drawn again."""
 SHOWN_RUNS = 12
 """Running runs that are shown, so that the display fits into a small terminal."""
-HEADING, GAP = 12, 3
-"""Characters after which a heading may wrap in a table that is too wide, and those between two columns."""
-
-
-def _known(names: list[str] | None) -> list[str] | None:
-    try:
-        measures_of(names)
-    except FedbusError as error:
-        raise typer.BadParameter(f"{error.message}: {error.hint}") from None
-    return names
-
-
-MetricNames = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--metric",
-        metavar="NAME",
-        callback=_known,
-        help=f"What to show: {FORMS}. Can be repeated. Default: the accuracy, best_by, and more if a class is rare.",
-    ),
-]
-Central = Annotated[
-    bool,
-    typer.Option("--central", help="Add the baseline: the same model, trained on all users' examples in one place."),
-]
-
-
-def print_table(table: TextTable) -> None:
-    """Print a table without cutting any text. If it is too wide, wrap its headings, and then split its columns."""
-    columns = list(zip(table.headings, *table.rows, strict=True))
-    widths = [max(map(cell_len, column)) for column in columns]
-
-    def fit(places: Sequence[int]) -> bool:
-        return sum(widths[at] + GAP for at in places) - 1 <= console.width
-
-    if not fit(range(len(columns))):
-        widths = [
-            min(width, max([HEADING, *map(cell_len, (*heading.split(), *cells))]))
-            for width, (heading, *cells) in zip(widths, columns, strict=True)
-        ]
-    parts = [[*range(table.labels)]]
-    for at in range(table.labels, len(columns)):
-        if len(parts[-1]) > table.labels and not fit([*parts[-1], at]):
-            parts.append([*range(table.labels)])
-        parts[-1].append(at)
-    for part in parts:
-        headings, *rows = zip(*(columns[at] for at in part), strict=True)
-        ruled = ruled_table(headings, rows, "<" * table.labels + ">")
-        for at, column in zip(part, ruled.columns, strict=True):
-            column.max_width, column.overflow = widths[at], "fold"
-        console.print(ruled)
-        if part is not parts[-1]:
-            console.print()
-    if table.caption:
-        console.print(table.caption, style="dim italic")
 
 
 def simulate_and_show(
@@ -108,9 +52,11 @@ def simulate_and_show(
             run has ended, because it can take long in a large sweep.
     """
     print_notices(notices_of(runs))
-    display, findings = ExperimentDisplay(runs, summary), findings_of(runs)
+    display = ExperimentDisplay(runs, summary)
+    findings = findings_of(runs)
     live = Live(display, console=errors, refresh_per_second=PER_SECOND, transient=True)
-    with Interruption() as interruption, live if errors.is_terminal and runs else contextlib.nullcontext():
+    is_live = errors.is_terminal and runs
+    with Interruption() as interruption, live if is_live else contextlib.nullcontext():
         for step in simulate_runs(runs, recordings, workers, stop=interruption.is_noted, cluster=cluster):
             display.apply(step)
             after_step(display.progress)
@@ -123,9 +69,11 @@ class ExperimentDisplay:
 
     def __init__(self, runs: Sequence[PlannedRun], summary: Callable[[ExperimentProgress], str]) -> None:
         self.progress = ExperimentProgress(runs)
-        self._summary, self._began = summary, time.monotonic()
-        self._summarised: tuple[int, str] = (0, "")
-        """The number of ended runs at the last call of ``summary``, and its text."""
+        self._summary = summary
+        self._began = time.monotonic()
+        self._summary_text = ""
+        self._summarised_runs = 0
+        """The number of ended runs when ``_summary_text`` was computed."""
 
     def apply(self, step: RunProgress) -> None:
         """Show a step."""
@@ -137,26 +85,33 @@ class ExperimentDisplay:
         if isinstance(step, RunDone) and (step.problem or not errors.is_terminal):
             # Many runs can fail with the same traceback. Print it whole only once.
             lines = self.progress.line(step).splitlines()
-            is_known = [*self.progress.problems.values()].count(step.problem) > 1
-            for line in [lines[0], *lines[1:][-1:]] if is_known else lines:
+            is_repeated = [*self.progress.problems.values()].count(step.problem) > 1
+            if is_repeated:
+                del lines[1:-1]
+            for line in lines:
                 errors.print(line, soft_wrap=True)
 
     def __rich_console__(self, _: Console, options: ConsoleOptions) -> RenderResult:
         state = self.progress
         left = state.remaining_s(time.monotonic() - self._began)
         full, empty = bar(state.ended, state.total, BAR_WIDTH, plain=is_plain(options))
-        parts = [f"{state.ended}/{state.total} runs", *([f"{clock(left)} left"] if left is not None else [])]
+        parts = [f"{state.ended}/{state.total} runs"]
+        if left is not None:
+            parts.append(f"{clock(left)} left")
         if state.problems:
             parts.append(f"{len(state.problems)} failed")
         yield one_line((full, "green"), (empty, "dim"), f" {', '.join(parts)}")
         running = list(state.running.values())
-        for each in running[:SHOWN_RUNS]:
-            score = "" if each.score is None else f", {each.score:.3f}"
-            of_all = f" of {rounds}" if (rounds := each.run.config.planned_rounds) else ""
-            yield one_line(f"  {each.run.name}: round {each.round}{of_all}{score}")
+        for step in running[:SHOWN_RUNS]:
+            score = "" if step.score is None else f", {step.score:.3f}"
+            rounds = step.run.config.planned_rounds
+            of_all = f" of {rounds}" if rounds else ""
+            yield one_line(f"  {step.run.name}: round {step.round}{of_all}{score}")
         if len(running) > SHOWN_RUNS:
             yield one_line(f"  and {number_of(len(running) - SHOWN_RUNS, 'runs')} more")
-        if (ended := state.ended) != self._summarised[0]:
-            self._summarised = ended, self._summary(state)
-        if self._summarised[1]:
-            yield one_line(self._summarised[1])
+        ended = state.ended
+        if ended != self._summarised_runs:
+            self._summary_text = self._summary(state)
+            self._summarised_runs = ended
+        if self._summary_text:
+            yield one_line(self._summary_text)

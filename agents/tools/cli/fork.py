@@ -73,7 +73,8 @@ def fork(
     Seeds, selected users, learning rate and momentum continue too. So a fork without --set repeats the rest of the run,
     if its rounds wait for all updates. A fork of a protected run spends a new privacy budget.
     """
-    fork_name, choice = valid_token(name or new_run_name("fork")), round_choice(at, "--at")
+    fork_name = valid_token(name or new_run_name("fork"))
+    choice = round_choice(at, "--at")
     settings = parse_changes(changes or [])
     if live:
         if workers or devices or recording or out or include != "summary":
@@ -99,7 +100,8 @@ async def _copied(
 ) -> tuple[PreparedRun, CopiedSources]:
     """Return the settings of the fork, and copy what it needs into memory and ``folder``."""
     async with opened_run(run, command="fork") as source:
-        bus, started = source.bus, source.started
+        bus = source.bus
+        started = source.started
         if isinstance(bus, MemoryBus):
             bus.objects.contents.update(examples_and_model(started, bus.objects.contents))
         new = await fork_of(bus, started, choice, settings)

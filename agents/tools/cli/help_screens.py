@@ -17,7 +17,8 @@ from fedbus.agents.tools.cli.console import console, one_line
 
 MAX_LINES = 60
 """Lines of a command's ``--help`` in a terminal with 80 columns. Typer adds an empty one."""
-MIN_COLUMNS, MAX_COLUMNS = 50, 120
+MIN_COLUMNS = 50
+MAX_COLUMNS = 120
 _NAME_COLUMNS = 22
 """Width of the left column. The text of a longer name begins on the next line."""
 Row = tuple[str, str]
@@ -35,23 +36,35 @@ def print_command_help(command: Any, context: Any, main_options: Collection[str]
     Args:
         main_options: options that a short help describes although they have a heading of their own.
     """
-    parameters = [each for each in command.params if not each.hidden]
+    parameters = [parameter for parameter in command.params if not parameter.hidden]
     sections: dict[str, list[Row]] = {}
-    for each in parameters:
-        heading = each.rich_help_panel or f"{each.param_type_name.capitalize()}s"
-        sections.setdefault(heading, []).append(option_row(each, context))
+    for parameter in parameters:
+        heading = parameter.rich_help_panel or f"{parameter.param_type_name.capitalize()}s"
+        sections.setdefault(heading, []).append(option_row(parameter, context))
     if everything or len(_lines(command, context, sections, "")) < MAX_LINES:
         print_help(command, context, sections)
-        return
-    shown = [each for each in parameters if not each.rich_help_panel or each.opts[0] in main_options]
-    shown.sort(key=lambda each: (each.param_type_name != "argument", each.opts[0] not in main_options))
+    else:
+        _print_main_options(command, context, parameters, main_options)
+
+
+def _print_main_options(command: Any, context: Any, parameters: list[Any], main_options: Collection[str]) -> None:
+    """Print as many of the most important parameters as fit, and name the topics of the others."""
+
+    def is_candidate(parameter: Any) -> bool:
+        return not parameter.rich_help_panel or parameter.opts[0] in main_options
+
+    def rank(parameter: Any) -> tuple[bool, bool]:
+        """Sort arguments first, and then the main options."""
+        return parameter.param_type_name != "argument", parameter.opts[0] not in main_options
+
+    shown = sorted(filter(is_candidate, parameters), key=rank)
     while True:
-        others = [each for each in parameters if each not in shown]
-        topics = dict.fromkeys((each.rich_help_panel or each.opts[0]).lower() for each in others)
-        last_line = "--help-all has details" + (
-            f", and {len(others)} more options, on: {', '.join(topics)}." if others else "."
-        )
-        brief = {"Main options": [option_row(each, context, is_brief=True) for each in shown]}
+        others = [parameter for parameter in parameters if parameter not in shown]
+        last_line = "--help-all has details."
+        if others:
+            topics = dict.fromkeys((other.rich_help_panel or other.opts[0]).lower() for other in others)
+            last_line = f"--help-all has details, and {len(others)} more options, on: {', '.join(topics)}."
+        brief = {"Main options": [option_row(parameter, context, is_brief=True) for parameter in shown]}
         if len(shown) <= 1 or len(_lines(command, context, brief, last_line)) < MAX_LINES:
             print_help(command, context, brief, last_line)
             return
@@ -63,6 +76,7 @@ def option_row(parameter: Any, context: Any, *, is_brief: bool = False) -> Row:
     names, text = parameter.get_help_record(context)
     if parameter.param_type_name == "option" and parameter.is_flag:
         names = ", ".join([*parameter.opts, *parameter.secondary_opts])
+    # Write placeholders such as <str> and <int range> as TEXT and INT.
     names = re.sub(r"<(\w+)( range)?>", lambda found: {"str": "TEXT"}.get(found[1], found[1].upper()), names)
     if is_brief:
         default = re.search(r"Default: [^\[]*|\[default: .*\]|\[required\]", text)
@@ -85,7 +99,11 @@ def _lines(command: Any, context: Any, sections: Mapping[str, Iterable[Row]], la
         indent = min(max(len(name) for name, _ in rows), _NAME_COLUMNS) + 4
         lines += ["", one_line((f"{heading}:", "bold"))]
         for name, text in rows:
-            first, *rest = ([""] if len(name) > _NAME_COLUMNS else []) + _wrapped(text, indent) or [""]
+            description = _wrapped(text, indent)
+            if len(name) > _NAME_COLUMNS or not description:
+                description.insert(0, "")
+            # The name replaces a part of the first line's indent.
+            first, *rest = description
             lines.append(one_line("  ", (name, "cyan"), first[len(name) + 2 :]))
             lines += rest
     return [*lines, "", *_wrapped(last_line)] if last_line else lines

@@ -1,4 +1,8 @@
-"""``fedbus helper``: run a helper of protected runs until Ctrl-C."""
+"""``fedbus helper``: run a helper of protected runs until Ctrl-C.
+
+In a protected run, clients mask their updates, and the server needs every helper to unmask their sum. The operator
+runs one helper, and other parties can run more. A client *pins* a helper by demanding its name and public key.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from fedbus.agents.runtime.connection import DEFAULT_STORE, HELPERS, read_connec
 from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.machine import is_this_machine
 from fedbus.agents.runtime.settings import ProcessSettings, variable
-from fedbus.agents.tools.cli.clients import Gateway, find_gateway
+from fedbus.agents.tools.cli.gateway_address import Gateway, find_gateway
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
 from fedbus.bus.schemas.subjects import valid_token
@@ -69,7 +73,8 @@ def helper(
     find = partial(_address, gateway, token, name)
     with stored.locked():
         log.info("clients pin this helper with %s; its keys are in %s", stored.pin, stored.path)
-        if (url := find().url).startswith("http:") and not is_this_machine(url):
+        url = find().url
+        if url.startswith("http:") and not is_this_machine(url):
             log.warning("the gateway's address is plain HTTP, so others on the network can read the token; use https")
         asyncio.run(_serve(Helper(find, stored)))
     log.info("stopped")
@@ -78,8 +83,10 @@ def helper(
 def _address(gateway: str, token: str, name: str) -> Address:
     """Return the gateway's address. The operator's helper has a stored token, which only this folder's gateway gets."""
     url = find_gateway(gateway, token).gateway_url
-    if not token and name == OWN_HELPER and (known := read_connection()) is not None:
-        token = known.helper_token if not gateway or url == known.gateway_url else ""
+    if not token and name == OWN_HELPER:
+        stored = read_connection()
+        if stored is not None and (not gateway or url == stored.gateway_url):
+            token = stored.helper_token
     return Address(url, token, ClientSettings().ca)
 
 

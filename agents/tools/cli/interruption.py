@@ -16,7 +16,8 @@ T = TypeVar("T")
 
 async def until_interrupted(work: Coroutine[Any, Any, T]) -> T | None:
     """Run ``work`` and return its result. On SIGINT or SIGTERM, cancel it and return ``None``."""
-    loop, running = asyncio.get_running_loop(), asyncio.create_task(work)
+    loop = asyncio.get_running_loop()
+    running = asyncio.create_task(work)
     interrupted = False
 
     def interrupt() -> None:
@@ -54,7 +55,9 @@ class Interruption:
             self._is_handled = True
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
         if self._is_handled:
             signal.signal(signal.SIGINT, signal.default_int_handler)
             self._is_handled = False

@@ -1,4 +1,8 @@
-"""``fedbus data labels``: label images with a model, match its answers to classes, review the rest, and use them."""
+"""``fedbus data labels``: the commands that make, review and apply a label file.
+
+A model *answers* for each image with a free text. The label file has the answers that were *matched* to a class, and
+those that were *set aside* as ambiguous or unknown. A review *settles* these by choosing their classes.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +85,8 @@ def match(
     else:
         opened = load_dataset(dataset)
         ids = [image.id for image in opened.manifest.images]
-        names, images = _class_names(classes, opened), _digests(opened)
+        names = _class_names(classes, opened)
+        images = _digests(opened)
         known_answers = answers_about(ids, given_answers)
         earlier = read_earlier(out, ids, images, names)
         file = match_answers(known_answers, names, threshold=threshold)
@@ -202,13 +207,14 @@ def apply(
     dataset: Annotated[Path, typer.Argument(help="Dataset folder with the labelled images.")],
 ) -> None:
     """Write the labels of a file into a dataset. Images without a label in the file lose theirs."""
-    labels, opened = read_label_file(file), load_dataset(dataset)
+    labels = read_label_file(file)
+    opened = load_dataset(dataset)
     if not labels.matched:
         raise NothingLabelledError(f"{file} has no labels", hint=f"see fedbus data labels review {file}")
     found = answers_about([image.id for image in opened.manifest.images], labels.matched)
-    given = {id_: name for id_, name in found.items() if name is not None}
-    write_labels(opened, given, labels.classes)
-    typer.echo(f"{dataset}: {len(given)} of {len(found)} images labelled")
+    classes_by_id = {id_: name for id_, name in found.items() if name is not None}
+    write_labels(opened, classes_by_id, labels.classes)
+    typer.echo(f"{dataset}: {len(classes_by_id)} of {len(found)} images labelled")
 
 
 def _digests(dataset: Dataset) -> dict[str, str]:
@@ -240,6 +246,7 @@ def _class_names(file: Path | None, dataset: Dataset | None = None) -> Sequence[
 async def _run(
     dataset: Dataset, classes: Sequence[str], spec: LabellingSpec, settings: LabellerSettings, *, dry_run: bool
 ) -> LabelFile | None:
+    """Print the expected cost of an API, and label the images unless this is a dry run. Exit after Ctrl-C."""
     from fedbus.agents.labeller.label_images import estimate_images, label_images
     from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 

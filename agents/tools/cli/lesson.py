@@ -1,4 +1,4 @@
-"""``fedbus lesson``: prepare the small model, and serve the pages of a lesson until Ctrl-C."""
+"""``fedbus lesson``: serve a school lesson, in which the pupils' phones train one small image model together."""
 
 from __future__ import annotations
 
@@ -56,6 +56,7 @@ def lesson(
     configure("lesson", level=logging.WARNING)
 
     def on_ready(link: str, deleted: Deleted | None) -> None:
+        """Announce a lesson that is ready. ``deleted`` describes the one before it, if there was one."""
         if deleted is not None:
             console.print("The lesson is deleted. Open another one on the page, or stop with Ctrl-C.", soft_wrap=True)
             return

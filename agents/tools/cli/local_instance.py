@@ -1,4 +1,4 @@
-"""``fedbus agent``, ``fedbus env`` and ``fedbus dashboard``.
+"""The commands that attach something to the fedbus of this folder: an ``agent``, a shell's ``env``, or a browser.
 
 They read the addresses and logins of the broker and the gateway from ``.fedbus/connection.json``, which fedbus writes
 into the folder where it is started. ``fedbus agent`` uses environment variables instead if ``NATS_URL`` is set.
@@ -108,9 +108,9 @@ def dashboard(store: Store = DEFAULT_STORE) -> None:
 def _about_last_demo() -> str:
     """Return a clause that points to the newest report of a demo in this folder, or an empty text."""
     report = max(Path().glob(DEMO_REPORTS), key=lambda path: path.stat().st_mtime, default=None)
-    return (
-        f"; the last demo has ended, and its report has the same views: {report.absolute().as_uri()}" if report else ""
-    )
+    if report is None:
+        return ""
+    return f"; the last demo has ended, and its report has the same views: {report.absolute().as_uri()}"
 
 
 def _find_instance(store: Path) -> InstanceInfo:

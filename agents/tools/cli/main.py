@@ -1,4 +1,7 @@
-"""The ``fedbus`` command: its groups and commands, and how it prints errors."""
+"""The entry point of the ``fedbus`` command. It runs the command that is named, and turns errors into exit codes.
+
+Commands are listed by their import paths, so that only the module of the one that runs is loaded.
+"""
 
 from __future__ import annotations
 
@@ -59,13 +62,13 @@ COMMANDS = {
     "Monitoring": {
         "dashboard": "fedbus.agents.tools.cli.local_instance:dashboard",
         "top": "fedbus.agents.tools.cli.top:top",
-        "clients": "fedbus.agents.tools.cli.clients:list_clients",
+        "clients": "fedbus.agents.tools.cli.client_list:list_clients",
         "profile": "fedbus.agents.tools.cli.profile:profile",
     },
     "Operation": {
         "doctor": "fedbus.agents.tools.cli.doctor:doctor",
         "env": "fedbus.agents.tools.cli.local_instance:env",
-        "verify": "fedbus.agents.tools.cli.maintenance:verify",
+        "verify": "fedbus.agents.tools.cli.verification:verify",
         "dlq": "fedbus.agents.tools.cli.dlq:app",
         "gc": "fedbus.agents.tools.cli.maintenance:gc",
         "streams": "fedbus.agents.tools.cli.nats_config:streams",
@@ -213,8 +216,11 @@ def _check_variables() -> None:
 def _print_error(error: FedbusError) -> None:
     hint = f" ({error.hint})" if error.hint else ""
     text = f"fedbus: {error.message}{hint} [{error.code}]"
-    # With the indent, quoted text cannot pose as another message.
-    for line in text.replace("\n", "\n  ").split("\n") if error.code in _WITH_TRACEBACKS else [text]:
+    lines = [text]
+    if error.code in _WITH_TRACEBACKS:
+        # With the indent, quoted text cannot pose as another message.
+        lines = text.replace("\n", "\n  ").split("\n")
+    for line in lines:
         errors.print(line, soft_wrap=True)
 
 

@@ -64,9 +64,11 @@ async def export(
             errors.print(model.warning, soft_wrap=True)
         elif choice == BEST:
             errors.print(f"{run}: {describe_best(model)}", soft_wrap=True)
-        chosen, left_out = (forms, "") if forms else await asyncio.to_thread(possible_formats, model)
-        if left_out:
-            errors.print(left_out, soft_wrap=True)
+        chosen = tuple(forms or ())
+        if not chosen:
+            chosen, left_out = await asyncio.to_thread(possible_formats, model)
+            if left_out:
+                errors.print(left_out, soft_wrap=True)
         paths = await asyncio.to_thread(write_model, model, out, chosen, bases=bases)
     for path in paths:
         console.print(f"{path}{' (replaced)' if path in before else ''}", soft_wrap=True)

@@ -24,7 +24,8 @@ from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import own_helpers_token
 
-CONFIG, ACCOUNT_CONFIG = "authorization.conf", "account.conf"
+CONFIG = "authorization.conf"
+ACCOUNT_CONFIG = "account.conf"
 
 NO_FIRST_ACCOUNT = (
     "If there is no accounts block yet, do not add one to a server in use: its other applications would lose their "
@@ -91,12 +92,12 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
         OutputTakenError: a file ROLE.env contains more than a login, and ``force`` is false.
     """
     config = folder / (ACCOUNT_CONFIG if account_name else CONFIG)
-    # Both config files share the environment files.
-    if not force and (existing := [path for path in (folder / CONFIG, folder / ACCOUNT_CONFIG) if path.exists()]):
-        raise ConfigExistsError(
-            f"{existing[0]} exists", hint="--force replaces it. All agents then need their new passwords"
-        )
     if not force:
+        # Both config files share the environment files.
+        for path in (folder / CONFIG, folder / ACCOUNT_CONFIG):
+            if path.exists():
+                hint = "--force replaces it. All agents then need their new passwords"
+                raise ConfigExistsError(f"{path} exists", hint=hint)
         for role in ROLES:
             check_output(folder / f"{role}.env", rf"NATS_USER={role}\nNATS_PASSWORD=\S+\n\Z")
         check_output(folder / HELPER_FILE, r"FEDBUS_HELPER_TOKEN=\S+\n\Z")
@@ -127,7 +128,8 @@ def streams(
     """
     if replicas not in (None, *REPLICAS):
         raise typer.BadParameter("--replicas must be 1, 3 or 5")
-    settings = use_running_fedbus()()
+    load_settings = use_running_fedbus()
+    settings = load_settings()
     settings = settings.model_copy(update={"replicas": replicas or settings.replicas})
     stored_on = asyncio.run(update_streams(settings, wait_s=CONNECT_S))
     console.print(

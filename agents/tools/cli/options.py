@@ -1,4 +1,9 @@
-"""Make the options of commands from the declared settings of a run, and turn their values into settings."""
+"""Offer the settings of a run as options of commands.
+
+Each setting is declared once, as a ``Setting`` with a *path* such as ``training.epochs``. The decorator
+``with_settings`` adds an option for each to a command's signature, from which typer builds the command line.
+``given_settings`` turns the parsed values back into nested settings.
+"""
 
 from __future__ import annotations
 
@@ -42,26 +47,35 @@ def with_settings(
         has_code: whether it takes those of Own code.
         changes: attributes of ``Setting`` that differ for this command, by the name of the option.
     """
+    hidden_groups = []
+    if not has_sites:
+        hidden_groups += ["Sites", "Visitors"]
+        if not has_code:
+            hidden_groups.append("Own code")
 
     def extend(command: C) -> C:
         signature = inspect.signature(command, eval_str=True)
-        parameters = [own for own in signature.parameters.values() if own.kind != own.VAR_KEYWORD]
-        settings = [each for each in settings_with_options() if each.path not in without]
-        hidden = () if has_sites else ("Sites", "Visitors", *["Own code"] * (not has_code))
-        settings = [each for each in settings if each.group not in hidden]
+        parameters = [
+            parameter for parameter in signature.parameters.values() if parameter.kind != parameter.VAR_KEYWORD
+        ]
+        settings = [setting for setting in settings_with_options() if setting.path not in without]
+        settings = [setting for setting in settings if setting.group not in hidden_groups]
         for setting in settings:
             name = _parameter(setting)
             option = option_of(setting.path, **changes.get(name, {}))
             option.rich_help_panel = setting.group
-            annotation, default = Annotated[_type(setting), option], False if setting.value_type is bool else None
+            annotation: Any = Annotated[_type(setting), option]
+            default = False if setting.value_type is bool else None
             parameters.append(
                 inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
             )
         command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
         # Typer reads the signature, and ``AliasCommand`` the other two.
         vars(command)["__signature__"] = inspect.Signature(parameters)
-        vars(command)["option_aliases"] = {each.old_option: each.option for each in settings if each.old_option}
-        vars(command)["main_options"] = {each.option for each in settings if each.is_main}
+        vars(command)["option_aliases"] = {
+            setting.old_option: setting.option for setting in settings if setting.old_option
+        }
+        vars(command)["main_options"] = {setting.option for setting in settings if setting.is_main}
         return command
 
     return extend
@@ -72,7 +86,9 @@ def option_of(path: str, **changes: Any) -> Any:
     setting = replace(all_settings()[path], **{**_FOR_COMMANDS.get(path, {}), **changes})
 
     def check(value: Any) -> Any:
-        if value is not None and (problem := setting.problem_with(_value(setting, value))):
+        if value is None:
+            return None
+        if problem := setting.problem_with(_value(setting, value)):
             raise typer.BadParameter(problem)
         return value
 
@@ -99,20 +115,25 @@ def _type(setting: Setting) -> Any:
     if setting.is_repeated:
         # The entries of a mapping are texts, as its keys are.
         entry = get_args(setting.value_type)[0]
-        return GenericAlias(list, get_args(entry)[0] if get_origin(entry) is Annotated else entry) | None
+        if get_origin(entry) is Annotated:
+            entry = get_args(entry)[0]
+        return GenericAlias(list, entry) | None
     if setting.value_type is bool:
         return bool
-    return (str if setting.choices or setting.is_table else setting.value_type) | None
+    if setting.choices or setting.is_table:
+        return str | None
+    return setting.value_type | None
 
 
 def _metavar(setting: Setting) -> str | None:
     """Return the form of a value for the help. For a number, these are its limits, such as ``0<x<=1``."""
     if setting.value_type not in (int, float):
         return setting.metavar or None
-    forms = {"gt": "{}<", "ge": "{}<=", "": "n" if setting.value_type is int else "x", "lt": "<{}", "le": "<={}"}
-    return "".join(
-        form.format(setting.limits.get(name)) for name, form in forms.items() if name in ("", *setting.limits)
-    )
+    limits = setting.limits
+    lower = [f"{limits[name]}{sign}" for name, sign in (("gt", "<"), ("ge", "<=")) if name in limits]
+    upper = [f"{sign}{limits[name]}" for name, sign in (("lt", "<"), ("le", "<=")) if name in limits]
+    number = "n" if setting.value_type is int else "x"
+    return "".join([*lower, number, *upper])
 
 
 def given_settings(options: Mapping[str, Any]) -> dict[str, Any]:
@@ -124,25 +145,32 @@ def given_settings(options: Mapping[str, Any]) -> dict[str, Any]:
     Raises:
         typer.BadParameter: a value is not among the choices of its option, or not ``NAME=VALUE``.
     """
-    given = {setting.path: _value(setting, value) for setting, value in given_options(options).items()}
+    by_path = {setting.path: _value(setting, value) for setting, value in given_options(options).items()}
     # A dot in the name of a parameter does not make a table.
-    params = {"params": given.pop("params")} if "params" in given else {}
-    return nested(given) | params
+    params = {"params": by_path.pop("params")} if "params" in by_path else {}
+    return nested(by_path) | params
 
 
 def given_options(options: Mapping[str, Any]) -> dict[Setting, Any]:
     """Return the settings whose options are on the command line, with their values as typer has read them."""
-    values = ((setting, options.get(_parameter(setting))) for setting in settings_with_options())
-    return {setting: value for setting, value in values if value is not None and value is not False}
+    values = {}
+    for setting in settings_with_options():
+        value = options.get(_parameter(setting))
+        # An option that is left out is None, or False if it is a flag. A 0 counts.
+        if value is not None and value is not False:
+            values[setting] = value
+    return values
 
 
-def _value(setting: Setting, given: Any) -> Any:
+def _value(setting: Setting, option_value: Any) -> Any:
+    """Convert an option's value to that of its setting. Raise ``typer.BadParameter`` if it has none."""
     try:
-        value = setting.parse(given)
+        value = setting.parse(option_value)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
     if setting.choices and setting.problem_with(value):
-        choices, meant = setting.choices, ""
+        choices = setting.choices
+        meant = ""
         if setting.path == "labelling.provider":
             if value.startswith("model:"):
                 return value

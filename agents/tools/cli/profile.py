@@ -58,7 +58,9 @@ async def profile(
         return
     updates = number_of(profiled.tasks, "updates")
     if (without_model := why_no_model(view.rounds[chosen])) is None:
-        took = f"{_seconds(profiled.seconds)} s{' including evaluation' * view.has.evaluations}"
+        took = f"{_seconds(profiled.seconds)} s"
+        if view.has.evaluations:
+            took += " including evaluation"
         console.print(f"{view.run}, round {chosen}: {took}, {updates}")
     else:
         console.print(f"{view.run}, round {chosen}: {without_model}", soft_wrap=True)
@@ -74,7 +76,8 @@ def why_no_model(view: RoundView) -> str | None:
         return None
     if view.rules.failed is not None:
         took_s = seconds_between(view.started_at or view.planned_at, view.ended_at)
-        return f"failed{'' if took_s is None else f' after {_seconds(took_s)} s'}, {view.rules.failed.reason}"
+        after = "" if took_s is None else f" after {_seconds(took_s)} s"
+        return f"failed{after}, {view.rules.failed.reason}"
     if view.phase == "asked":
         return "not planned yet"
     return f"no model yet, {view.counted} of {view.users} updates so far"

@@ -19,7 +19,9 @@ class ShownProgress:
     """Shows how many items are done. Call it with their number."""
 
     def __init__(self, bar: Progress, label: str, total: int | None) -> None:
-        self._bar, self._label, self._total = bar, label, total
+        self._bar = bar
+        self._label = label
+        self._total = total
         self._task = bar.add_task(label, total=total)
         self._last = time.monotonic()
 
@@ -34,7 +36,8 @@ class ShownProgress:
         self._bar.update(self._task, completed=done, total=self._total, description=text or self._label)
         if not errors.is_terminal and time.monotonic() - self._last > LINE_EVERY_S:
             self._last = time.monotonic()
-            print_progress(text or f"{self._label}: {done}{f' of {self._total}' if self._total else ''}")
+            of_total = f" of {self._total}" if self._total else ""
+            print_progress(text or f"{self._label}: {done}{of_total}")
 
 
 @contextmanager

@@ -1,4 +1,8 @@
-"""``fedbus up`` and ``fedbus broker``: run the whole system or only its broker until Ctrl-C."""
+"""Run the server until Ctrl-C: all of it with ``fedbus up``, or only its broker with ``fedbus broker``.
+
+The *store* is the folder with the broker's data. Both commands write their addresses and logins into it, where other
+commands find them. An *edge* site has a broker of its own, which connects to this one.
+"""
 
 from __future__ import annotations
 
@@ -146,7 +150,8 @@ def up(
     """Run broker, agents and dashboard until Ctrl-C."""
     mix = given_clients(clients)
     check_clients(mix)
-    if (labelling := LabellerSettings()).openai_api_key is not None:
+    labelling = LabellerSettings()
+    if labelling.openai_api_key is not None:
         # Report an unusable key before anything is started.
         labelling.api_key()
     configure("up")
@@ -173,20 +178,7 @@ async def _up(
 ) -> None:
     async with running as system:
         system.connection.write(system.store)
-        metrics_port = system.metrics_port
-        console.print(f"dashboard  {system.connection.page()}", soft_wrap=True)
-        console.print(f"broker     {system.connection.nats_url}   logs  {system.logs}", soft_wrap=True)
-        if system.connection.hub:
-            where = without_login(system.connection.hub)
-            option = _store_option(system.store)
-            console.print(
-                f"sites      connect to {where}; print their login with: fedbus env site{option}", soft_wrap=True
-            )
-            print_notice(SEEN_BY_EDGES)
-        if metrics_port is not None:
-            ports = ", ".join(f"{name} {metrics_port + index}" for index, name in enumerate(system.agents))
-            shown = ports if metrics_port else "free ports, see the logs"
-            console.print(f"metrics    /metrics on {metrics_host()}: {shown}", soft_wrap=True)
+        _print_addresses(system)
         _warn_of_other_login(system.connection, system.store)
         async with Bus.connect(system.connection.settings(), name="up") as bus:
             await warn_of_restore(bus)
@@ -213,14 +205,27 @@ async def _up(
             await asyncio.Event().wait()
 
 
+def _print_addresses(system: System) -> None:
+    """Print where the dashboard, the broker, the port for edges and the metrics are."""
+    console.print(f"dashboard  {system.connection.page()}", soft_wrap=True)
+    console.print(f"broker     {system.connection.nats_url}   logs  {system.logs}", soft_wrap=True)
+    if system.connection.hub:
+        where = without_login(system.connection.hub)
+        option = _store_option(system.store)
+        console.print(f"sites      connect to {where}; print their login with: fedbus env site{option}", soft_wrap=True)
+        print_notice(SEEN_BY_EDGES)
+    metrics_port = system.metrics_port
+    if metrics_port is not None:
+        ports = ", ".join(f"{name} {metrics_port + index}" for index, name in enumerate(system.agents))
+        shown = ports if metrics_port else "free ports, see the logs"
+        console.print(f"metrics    /metrics on {metrics_host()}: {shown}", soft_wrap=True)
+
+
 def _start_command(store: Path) -> str:
     """Return the command that starts a run from a terminal in this folder."""
     option = _store_option(store)
-    return (
-        f'eval "$(fedbus env{option})" && fedbus run start --start-round'
-        if option
-        else "fedbus run start --start-round"
-    )
+    command = "fedbus run start --start-round"
+    return f'eval "$(fedbus env{option})" && {command}' if option else command
 
 
 def _warn_of_other_login(connection: InstanceInfo, store: Path) -> None:
@@ -228,7 +233,9 @@ def _warn_of_other_login(connection: InstanceInfo, store: Path) -> None:
 
     With another store than the default, commands need ``fedbus env`` anyway, which replaces these variables.
     """
-    if not _store_option(store) and (names := misleading_variables(connection)):
+    if _store_option(store):
+        return
+    if names := misleading_variables(connection):
         console.print(
             f"{', '.join(names)} in this shell point commands to another broker or login. To use this one: "
             f"unset {' '.join(names)}",

@@ -1,4 +1,8 @@
-"""``fedbus site``: invite, list and revoke sites, which keep their data and train for a coordinator."""
+"""``fedbus site``: the group of commands for sites, with those by which the coordinator decides who may take part.
+
+A site is an institution that keeps its data and trains on them. The *coordinator* runs the server. An *invitation* is a
+token for one site. Commands of other modules are registered between these, in the order of the help.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,8 @@ async def invite(
 
     A site that was invited before gets a new token. Its old one is revoked, and its runs go on.
     """
-    sites = [*dict.fromkeys(edge_site.checked_name(it) for name in names for it in name.split(",") if it)]
+    listed = filter(None, ",".join(names).split(","))
+    sites = list(dict.fromkeys(map(edge_site.checked_name, listed)))
     if "all" in sites:
         raise typer.BadParameter("no site can be named all, because --sites all means every site")
     url = public_url()
@@ -45,7 +50,8 @@ async def invite(
     async with connected("token", writes=True) as bus:
         records = await bus.tokens.all()
         invited = invited_sites(records, datetime.now(UTC))
-        if len({*sites, *(site for site, is_valid in invited.items() if is_valid)}) > MAX_SITES:
+        with_valid_token = {site for site, is_valid in invited.items() if is_valid}
+        if len(with_valid_token.union(sites)) > MAX_SITES:
             raise WrongUsageError(f"a coordinator has at most {MAX_SITES} sites", hint="fedbus site revoke NAME")
         for site in sites:
             token, record = new_token("site", site=site, expires=until)
@@ -78,9 +84,9 @@ async def list_sites() -> None:
         await warn_of_restore(bus)
         states = await site_states(bus)
     table = plain_table(("site", "state", "summary of its data", "studies", "privacy budget"))
-    for each in states:
+    for state in states:
         table.add_row(
-            each.site, each.state_in_words, each.summary_in_words, each.studies_in_words, each.budget_in_words
+            state.site, state.state_in_words, state.summary_in_words, state.studies_in_words, state.budget_in_words
         )
     console.print(table if states else "no sites; invite some with: fedbus site invite NAME...")
 

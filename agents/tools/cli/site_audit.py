@@ -61,8 +61,10 @@ def audit(
 
 async def _entries(site: str) -> list[AuditEntry]:
     async with connected("cli", writes=True) as bus:
-        entries = [entry for entry in await audit_entries(bus) if not site or site in entry.sites]
+        entries = list(await audit_entries(bus))
         await warn_of_restore(bus)
+    if site:
+        entries = [entry for entry in entries if site in entry.sites]
     if site and not entries:
         raise WrongUsageError(f"there has never been a site {site!r}", hint="fedbus site list")
     return entries

@@ -1,4 +1,9 @@
-"""``fedbus site join``: run a site until Ctrl-C."""
+"""``fedbus site join``: run a site, which trains on its own data for a coordinator's runs, until Ctrl-C.
+
+This module checks the options and collects them in a ``SiteSetup``. ``agents/tools/sites`` does the work. The site's
+*summary* describes its data to the coordinator. Its *budget* is an ε for all studies, which a *ledger* in its folder
+tracks. To *pin* a helper is to take part only in runs whose updates that helper masks.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +25,9 @@ from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON
 from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.crash_points import check_crash_points
-from fedbus.agents.runtime.machine import is_loopback
 from fedbus.agents.runtime.own_code.source import FLOWER
 from fedbus.agents.runtime.settings import SiteSettings, variable
+from fedbus.agents.tools.cli.bus_commands import keeps_secrets
 from fedbus.agents.tools.cli.console import errors
 from fedbus.agents.tools.sites.budget import Budget, Ledger
 from fedbus.agents.tools.sites.learner import MIN_COUNT, SiteSetup
@@ -149,19 +154,23 @@ def join(
         setup = _with_mapping(setup, tuple(mapping))
     if address is None:
         typer.echo(first_summary(setup) or "Your own code reads the data, so the site sends no summary of them.")
-        if budget:
-            errors.print("Nothing was sent or spent. All that the site sends in a run has noise too.", soft_wrap=True)
-            return
-        errors.print(
-            "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
-            f"round, and {'no scores' if keep_scores else 'sums of its scores'} (docs/guides/sites.md).",
-            soft_wrap=True,
-        )
+        errors.print(_what_runs_send(setup), soft_wrap=True)
         return
-    only_run = run and valid_token(run)
+    only_run = valid_token(run) if run else run
     watch = DataWatch(setup, out, first_summary)
     site = serve_site(address, setup, out, open_learner, data=watch, asks=ask, policy=policy, only_run=only_run)
     asyncio.run(_until_signal(site))
+
+
+def _what_runs_send(setup: SiteSetup) -> str:
+    """Return the note of ``--show`` on what the site would send besides its summary."""
+    if setup.budget:
+        return "Nothing was sent or spent. All that the site sends in a run has noise too."
+    scores = "no scores" if setup.keeps_scores else "sums of its scores"
+    return (
+        "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
+        f"round, and {scores} (docs/guides/sites.md)."
+    )
 
 
 def _budget(folder: Path, epsilon: float | None, share_noise: int) -> Budget | None:
@@ -206,21 +215,15 @@ def _plain_value(text: str) -> bool | int | float | str:
 
 
 def _address(url: str, token: str) -> Address:
-    try:
-        parts = urlsplit(url)
-        is_safe = parts.port != 0 and (
-            parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname or ""))
-        )
-    except ValueError:
-        is_safe = False
-    if not is_safe or not parts.hostname:
+    if not keeps_secrets(url):
         raise typer.BadParameter(
             "name the coordinator as in https://fl.example; plain HTTP works only on this machine, because others on "
             "the network could read the token and the updates"
         )
     if not (id_of(token) and token.isascii() and token.isprintable()):
         raise typer.BadParameter("--token takes the token of your invitation, which begins with fb_")
-    return Address(parts._replace(query="", fragment="").geturl().rstrip("/"), token, ClientSettings().ca)
+    bare_url = urlsplit(url)._replace(query="", fragment="").geturl()
+    return Address(bare_url.rstrip("/"), token, ClientSettings().ca)
 
 
 class _Lines(logging.Formatter):

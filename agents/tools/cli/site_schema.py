@@ -1,4 +1,8 @@
-"""``fedbus site schema``: merge the sites' summaries into the schema of a run."""
+"""``fedbus site schema``: merge the sites' summaries into the schema of a run.
+
+A site's *summary* has counts and sums of its data. Its owner can *withhold* it. The *schema* says how all sites encode
+their columns and classes for one model, and a *conflict* is a way in which their data disagree.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ if TYPE_CHECKING:
     from fedbus.data.dataset import DatasetManifest
 
 _SHOWN_CONFLICTS = 50
+_SHOWN_NAMES = 20
 
 
 @for_researchers
@@ -60,28 +65,30 @@ async def schema(
         raise typer.BadParameter("with --event, the label is a time and has no --classes")
     check_output(out, r'\{.*"(columns|classes)":')
     async with reached("cli") as bus:
-        states = [each for each in await site_states(bus) if each.state != "revoked"]
+        states = [state for state in await site_states(bus) if state.state != "revoked"]
         if sites:
             sites = list(await invited_names(bus, sites))
-            states = [each for each in states if each.site in sites]
-        offering = [each for each in states if each.withheld != "declined"]
-        summaries = {each.site: await bus.objects.get(each.summary) for each in offering if each.summary}
-        budgets = await SiteBudgets.of(states, bus.objects) if any(each.budget for each in states) else None
+            states = [state for state in states if state.site in sites]
+        offering = [state for state in states if state.withheld != "declined"]
+        summaries = {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
+        budgets = await SiteBudgets.of(states, bus.objects) if any(state.budget for state in states) else None
     _print_withheld(states)
     class_names = [name.strip() for name in classes.split(",")] if classes else []
     content, conflicts = merged_schema(summaries, label, event, class_names)
-    if silent := [each.site for each in states if each.site not in summaries]:
-        conflicts.insert(0, f"no summary has come from {listed(silent, 20)}, so the schema may not fit there")
+    silent = [state.site for state in states if state.site not in summaries]
+    if silent:
+        conflicts.insert(0, f"no summary has come from {listed(silent, _SHOWN_NAMES)}, so the schema may not fit there")
     out.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(out, content)
     dataset, _ = read_schema(out)
     lines = [
-        f"wrote {out} for {listed(summaries, 20)}: {dataset.form}",
+        f"wrote {out} for {listed(summaries, _SHOWN_NAMES)}: {dataset.form}",
         _label_in_words(dataset),
     ]
-    if left_out := [f"{each['name']} ({each['reason']})" for each in json.loads(content).get("left_out", ())]:
-        lines.append(f"left out: {some_of(left_out, 20)}")
-    lines += [f"conflict: {each}" for each in conflicts[:_SHOWN_CONFLICTS]]
+    left_out = [f"{column['name']} ({column['reason']})" for column in json.loads(content).get("left_out", ())]
+    if left_out:
+        lines.append(f"left out: {some_of(left_out, _SHOWN_NAMES)}")
+    lines += [f"conflict: {conflict}" for conflict in conflicts[:_SHOWN_CONFLICTS]]
     if len(conflicts) > _SHOWN_CONFLICTS:
         lines.append(f"and {len(conflicts) - _SHOWN_CONFLICTS:,} more conflicts")
     model = _model_options(dataset)
@@ -99,9 +106,9 @@ async def schema(
 
 
 def _print_withheld(states: list[SiteState]) -> None:
-    for each in states:
-        if each.withheld:
-            typer.echo(f"the newest summary of {each.site} {WITHHELD[each.withheld]}")
+    for state in states:
+        if state.withheld:
+            typer.echo(f"the newest summary of {state.site} {WITHHELD[state.withheld]}")
 
 
 def _model_options(dataset: DatasetManifest) -> str:
@@ -116,4 +123,4 @@ def _model_options(dataset: DatasetManifest) -> str:
 def _label_in_words(dataset: DatasetManifest) -> str:
     if dataset.table and dataset.table.event:
         return f"the label is the time until the event {dataset.table.event}"
-    return "the label is a quantity" if dataset.quantity else f"the classes are {listed(dataset.classes, 20)}"
+    return "the label is a quantity" if dataset.quantity else f"the classes are {listed(dataset.classes, _SHOWN_NAMES)}"

@@ -1,4 +1,9 @@
-"""``fedbus site studies``, ``approve`` and ``refuse``: read and decide at a site. They need only its folder."""
+"""Let the owner of a site decide what it takes part in: ``fedbus site studies``, ``approve`` and ``refuse``.
+
+A *study* is a request of the coordinator: a run, or the summary of the site's data. The running site writes requests
+into the ``StudyBook`` in its folder, and reads the decisions from there, so these commands need no connection. An
+approval holds for one exact content. The ``Ledger`` has the privacy budget that each study has spent.
+"""
 
 from __future__ import annotations
 
@@ -63,15 +68,19 @@ def _book_in(folder: Path) -> StudyBook:
 def _print_table(book: StudyBook) -> None:
     requests = book.requests()
     ledger = Ledger.of_site(book.folder)
-    table = plain_table(("study", "asked by", "on", "decision", "state", *(["budget spent"] if ledger else [])))
+    headings = ["study", "asked by", "on", "decision", "state"]
+    if ledger:
+        headings.append("budget spent")
+    table = plain_table(headings)
     for request in requests:
         cells = [request.name, request.by, f"{request.time:%Y-%m-%d}", _decision(book, request), request.progress]
         if ledger:
             cells.append(f"{ledger.share_of(request.name):.0%}")
         table.add_row(*cells)
     console.print(table if requests else "no study has reached this site yet")
-    for line in ledger.in_words() if ledger else ():
-        _print(line)
+    if ledger:
+        for line in ledger.in_words():
+            _print(line)
     still_open = [request for request in requests if not request.is_over]
     waiting = [request for request in still_open if book.verdict(request) == "undecided"]
     if waiting:

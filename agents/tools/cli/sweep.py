@@ -12,11 +12,13 @@ import typer
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.tools.cli.console import console, errors, print_progress
-from fedbus.agents.tools.cli.experiment_display import Central, MetricNames, print_table, simulate_and_show
+from fedbus.agents.tools.cli.experiment_display import simulate_and_show
+from fedbus.agents.tools.cli.experiment_options import Central, MetricNames
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
+from fedbus.agents.tools.cli.wide_table import print_table
 from fedbus.agents.tools.experiments.measures import RunMeasure
 from fedbus.agents.tools.experiments.planned_run import Speed, notices_of
 from fedbus.agents.tools.experiments.plotted import sweep_folder
@@ -113,7 +115,8 @@ def _simulate(
         )
     if interrupted:
         errors.print("interrupted; the same command simulates the other runs")
-    return INTERRUPTED if interrupted else int(bool(state.problems))
+        return INTERRUPTED
+    return 1 if state.problems else 0
 
 
 def _list(planned: SweepPlan, recordings: RunRecordings) -> None:

@@ -1,23 +1,22 @@
-"""Draw live displays: divide a terminal's lines between tables, and format bars, charts and columns."""
+"""Fit a live display into the terminal, and redraw it. ``fedbus watch`` and ``fedbus top`` use this.
+
+A *frame* has a head of fixed lines. The tables below it share the lines that are left.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.live import Live
 from rich.segment import Segment
 
-T = TypeVar("T")
 Lines = list[list[Segment]]
 SPACED_HEIGHT = 14
 """Height, in lines, from which empty lines separate the tables of a display."""
-LEVELS, PLAIN_LEVELS = "▁▂▃▄▅▆▇█", "_.-=*#"
-"""Characters of a chart, and those for a terminal without block characters."""
 REFRESH_S = 0.25
 """Seconds between two frames."""
 PAUSE_FACTOR = 10
@@ -87,11 +86,12 @@ def _stacked(console: Console, options: ConsoleOptions, height: int, listings: S
 def divide_lines(height: int, listings: Sequence[Listing]) -> list[int]:
     """Divide ``height`` lines. Each listing gets its ``least``, and further lines go to the smallest incomplete one."""
     heights = [listing.least for listing in listings]
-    free = height - sum(heights)
-    while free > 0 and (growing := [at for at, listing in enumerate(listings) if heights[at] < listing.wanted]):
-        smallest = min(growing, key=lambda at: heights[at])
+    for _ in range(height - sum(heights)):
+        incomplete = [index for index, listing in enumerate(listings) if heights[index] < listing.wanted]
+        if not incomplete:
+            break
+        smallest = min(incomplete, key=heights.__getitem__)
         heights[smallest] += 1
-        free -= 1
     return heights
 
 
@@ -109,80 +109,6 @@ def _as_segments(lines: Lines, options: ConsoleOptions) -> Iterable[Segment]:
             shown = text.replace("…", "~").encode("ascii", "replace").decode() if options.ascii_only else text
             yield Segment(shown, style, control)
         yield Segment.line()
-
-
-def sparkline(values: Sequence[float], width: int, *, plain: bool) -> str:
-    """Draw values as a line of block characters. Of more than ``width`` values, evenly spaced ones are drawn."""
-    if len(values) > width:
-        values = [values[round(at * (len(values) - 1) / max(1, width - 1))] for at in range(width)]
-    if not values:
-        return ""
-    levels, low, high = PLAIN_LEVELS if plain else LEVELS, min(values), max(values)
-    step = (len(levels) - 1) / (high - low) if high > low else 0.0
-    return "".join(levels[round((value - low) * step)] for value in values)
-
-
-def cells(counts: Mapping[str, int], width: int) -> dict[str, int]:
-    """Return the length of a bar for each non-zero count, so that all bars together have at most ``width`` characters.
-
-    A bar has one character per item if they all fit. Otherwise, each bar has at least one character, and the rest is
-    divided in proportion to the counts. If there are more bars than characters, the last ones are left out.
-    """
-    present = {name: count for name, count in counts.items() if count}
-    total = sum(present.values())
-    if total <= width:
-        return present
-    if width < len(present):
-        return dict.fromkeys(list(present)[:width], 1)
-    free = width - len(present)
-    sizes = {name: 1 + free * count // total for name, count in present.items()}
-    sizes[max(present, key=lambda name: present[name])] += width - sum(sizes.values())
-    return sizes
-
-
-def packed(entries: Iterable[tuple[int, T]], width: int, gap: int) -> list[list[T]]:
-    """Arrange entries, given with their lengths, on as few lines as possible without breaking any."""
-    lines: list[list[T]] = []
-    used = width
-    for length, entry in entries:
-        if used + gap + length > width:
-            lines.append([])
-            used = -gap
-        lines[-1].append(entry)
-        used += gap + length
-    return lines
-
-
-def columns(rows: Sequence[Sequence[str]], sides: str) -> list[str]:
-    """Format rows as aligned lines. ``sides`` has ``<`` for each left-aligned column and ``>`` for the others.
-
-    ``rich.table`` would take 0.1 s, which is too long for a display that is drawn four times a second.
-    """
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return [
-        " ".join(f"{cell:{side}{width}}" for cell, side, width in zip(row, sides, widths, strict=True)).rstrip()
-        for row in rows
-    ]
-
-
-def bar(done: int, total: int, width: int, *, plain: bool) -> tuple[str, str]:
-    """Return the filled and the empty part of a progress bar."""
-    size = width * min(done, total) // max(1, total)
-    full, empty = "#-" if plain else "━─"
-    return full * size, empty * (width - size)
-
-
-def clock(seconds: float) -> str:
-    """Format a duration like 0:07, 4:32 or 1:02:03."""
-    minutes, rest = divmod(max(0, int(seconds)), 60)
-    hours, minutes = divmod(minutes, 60)
-    return f"{hours}:{minutes:02}:{rest:02}" if hours else f"{minutes}:{rest:02}"
-
-
-def rate(count: int, seconds: float, unit: str) -> str:
-    """Format a rate per second, or per minute if it is below one per second."""
-    per_second = count / max(seconds, 1.0)
-    return f"{per_second:.3g} {unit}/s" if per_second >= 1 or not count else f"{60 * per_second:.3g} {unit}/min"
 
 
 async def keep_drawing(live: Live, picture: Callable[[int], RenderableType]) -> None:

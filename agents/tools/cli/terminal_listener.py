@@ -1,4 +1,8 @@
-"""Print what the preparation of a run does, with progress bars."""
+"""Print what the preparation of a run does, with progress bars.
+
+Before a run, commands may convert raw data, label it and build a model. They lack the options of ``fedbus data
+prepare``. So if a message names such an option, this listener adds the command that prepares the data *by hand*.
+"""
 
 from __future__ import annotations
 
@@ -62,17 +66,19 @@ class TerminalListener(PreparationListener):
 
     def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
         """Print the datasets, and the command that takes the options which findings or notes on the split name."""
-        notes = [note for note in data.notes if "--split" in note or "--user " in note]
-        findings = [it for it in data.manifests[0].findings if has_labels or it.kind != "labels"]
+        notes = [note for note in data.notes if re.search("--split|--user ", note)]
+        findings = list(data.manifests[0].findings)
         if has_labels:
             print_prepared(data)
         else:
+            findings = [finding for finding in findings if finding.kind != "labels"]
             for manifest, folder in zip(data.manifests, data.folders, strict=True):
                 print_summary(manifest, folder, with_labels=False)
             for note in notes:
                 print_line(note)
             print_warnings(findings)
-        if (has_options := any(finding.options for finding in findings)) or notes:
+        has_options = any(finding.options for finding in findings)
+        if has_options or notes:
             self.note(f"To {'settle a warning' if has_options else 'change what is held out'}, {_BY_HAND_ADVICE}")
             self.note(f"  {_command_by_hand(preparation)}")
 

@@ -1,4 +1,8 @@
-"""``fedbus token``: create, list and revoke tokens, which give clients and browsers access to the gateway."""
+"""``fedbus token``: create, list and revoke tokens, which give clients and browsers access to the gateway.
+
+A token's *role* decides what it allows. One for a public web page is limited to one run, and to the *origins* of the
+websites that may use it. The bus keeps a *record* of each token, with its hash.
+"""
 
 from __future__ import annotations
 
@@ -52,8 +56,9 @@ def end_after(lifetime: str) -> datetime | None:
 
 def public_url() -> str:
     """Return the address of the gateway that goes with a new token."""
-    known = read_connection()
-    return (os.environ.get("FEDBUS_GATEWAY_URL") or (known and known.gateway_url) or DEFAULT_GATEWAY_URL).rstrip("/")
+    stored = read_connection()
+    stored_url = stored.gateway_url if stored else ""
+    return (os.environ.get("FEDBUS_GATEWAY_URL") or stored_url or DEFAULT_GATEWAY_URL).rstrip("/")
 
 
 def parse_role(text: str) -> TokenRole:
@@ -132,9 +137,6 @@ async def create(
     expires: Expires = "",
 ) -> None:
     """Create a token and print it. It cannot be shown again, because only its hash is stored."""
-    # Imported here, because strategies need numpy, which loads slowly.
-    from fedbus.agents.core.rounds.settings import is_defended
-
     if role == "research" and not name:
         raise typer.BadParameter("--role research needs --name: sites and the audit show who starts a run")
     if role != "research" and (parse_role(role) == "help") != bool(name):
@@ -163,18 +165,29 @@ async def create(
         await store_token(bus, record)
         first = None if run is None else await first_event(bus, run)
     typer.echo(token)
+    _explain(token, record, first.event.data if first else None)
+
+
+def _explain(token: str, record: TokenRecord, first_of_run: object) -> None:
+    """Print how to use a new token, and its risks. ``first_of_run`` is the first event of its run, or None."""
+    # Imported here, because they need numpy, which loads slowly.
+    from fedbus.agents.core.rounds.settings import is_defended
+    from fedbus.agents.core.views.contents import contents_of
+
+    run = record.run
+    started = first_of_run if isinstance(first_of_run, RunStarted) else None
     errors.print(f"token {record.id}, role {record.role}{_limits(record)}. It cannot be shown again.", style="dim")
-    if researcher:
+    if researcher := record.researcher:
         errors.print(f"{researcher} sets these variables, and then begins with fedbus site list:", soft_wrap=True)
         errors.print(f"export FEDBUS_GATEWAY_URL={public_url()} FEDBUS_GATEWAY_JOIN_TOKEN=TOKEN", soft_wrap=True)
-    started = first.event.data if first else None
     if run is not None:
-        has_visitors = isinstance(started, RunStarted) and started.config.visitors
-        for line in _how_to_use(token, record, "events" if has_visitors else "examples"):
+        # A place in a round comes without examples.
+        visible = "events" if started and contents_of(started).places else "examples"
+        for line in _how_to_use(token, record, visible):
             errors.print(line, soft_wrap=True)
-    if record.role == "train" and not (isinstance(started, RunStarted) and is_defended(started.config)):
+    if record.role == "train" and not (started and is_defended(started.config)):
         errors.print(UNCLIPPED, soft_wrap=True)
-    if run is not None and first is None:
+    if run is not None and first_of_run is None:
         errors.print(
             f"There is no run {run} yet. Its clients wait until `fedbus run start --name {run}`.", soft_wrap=True
         )
@@ -188,11 +201,14 @@ async def list_tokens(
     """List valid tokens with their roles and limits."""
     now = datetime.now(UTC)
     async with connected("token") as bus:
-        records = [record for record in await bus.tokens.all() if ended_too or not record.ended(now)]
+        records = await bus.tokens.all()
         await warn_of_restore(bus)
+    if not ended_too:
+        records = [record for record in records if not record.ended(now)]
     table = plain_table(("id", "role", "state", "created", "limits and note"), padding=(0, 1, 0, 0))
     for column in table.columns[:-1]:
-        column.no_wrap, column.overflow = True, "ellipsis"
+        column.no_wrap = True
+        column.overflow = "ellipsis"
     for record in records:
         # The last word of the reason is "revoked" or "expired".
         state = (record.ended(now) or "valid").split()[-1]
@@ -212,7 +228,7 @@ async def revoke(
     console.print(f"{record.id} is revoked")
 
 
-def _how_to_use(token: str, record: TokenRecord, shared: str) -> list[str]:
+def _how_to_use(token: str, record: TokenRecord, visible: str) -> list[str]:
     """Return a link for a token for one run, and if it may train, the lines for a web page."""
     gateway = public_url()
     if record.role == "watch":
@@ -228,7 +244,7 @@ def _how_to_use(token: str, record: TokenRecord, shared: str) -> list[str]:
         f"{where} (docs/any_page.md):",
         *(f"  {line}" for line in embed_code(gateway, token, owner=owner)),
         "Set owner to the name that visitors know you by, and policy to the address of your privacy policy.",
-        f"Everybody who has it can read the models and {shared} of {record.run}, and send updates (docs/security.md).",
+        f"Everybody who has it can read the models and {visible} of {record.run}, and send updates (docs/security.md).",
     ]
     if record.limits.clients is None:
         lines.append(
@@ -238,7 +254,9 @@ def _how_to_use(token: str, record: TokenRecord, shared: str) -> list[str]:
 
 
 def _limits(record: TokenRecord) -> str:
-    limits, text = record.limits, f", helper {record.helper}" if record.helper else ""
+    """Return what a token is limited to, as clauses that each begin with a comma."""
+    limits = record.limits
+    text = f", helper {record.helper}" if record.helper else ""
     if record.site is not None:
         text += f", site {record.site}"
     if record.researcher is not None:

@@ -24,14 +24,9 @@ from fedbus.agents.runtime.process import HEARTBEAT_S
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.bus_picture import BusPicture
 from fedbus.agents.tools.cli.bus_view import BusView, bus_json
-from fedbus.agents.tools.cli.clients import (
-    AdminToken,
-    Gateway,
-    administrators_token,
-    ask_for_clients,
-    find_gateway,
-)
+from fedbus.agents.tools.cli.client_list import AdminToken, administrators_token, ask_for_clients
 from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.gateway_address import Gateway, find_gateway
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.listed_runs import SUMMARISED_EVENTS, update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S

@@ -1,4 +1,8 @@
-"""``fedbus watch``: follow a run as a live display in a terminal, and elsewhere as lines of text or JSON."""
+"""``fedbus watch``: follow a run as a live display in a terminal, and elsewhere as lines of text or JSON.
+
+``follow_to_the_end`` reads the run's events, the clients' progress and the reasons for a stall from the bus. It passes
+them to a ``RunDisplay``, which keeps the run's *view*: its state so far. ``fedbus demo`` shows its run in the same way.
+"""
 
 from __future__ import annotations
 

@@ -22,9 +22,7 @@ from fedbus.agents.tools.cli.run_phrases import (
     noun_of,
     result_text,
 )
-from fedbus.agents.tools.cli.terminal_layout import (
-    sparkline,
-)
+from fedbus.agents.tools.cli.terminal_text import sparkline
 
 LABEL_WIDTH = 9
 """Columns of the label before a row."""
@@ -58,7 +56,8 @@ def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *
 
 def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
     scores = [scored.score for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round)]
-    first, last = scores[0], scores[-1]
+    first = scores[0]
+    last = scores[-1]
     metric = last.metric
     values = _values(scores, metric.of)
     if not values:
@@ -103,5 +102,6 @@ def _values(scores: Sequence[Score], value_of: Callable[[Score], float | None]) 
 
 def _chart_row(label: str, measure: Measure, values: Sequence[float], curve: str, note: str) -> RenderableType:
     """Return a row with the curve between the first and the last value."""
-    start, end = measure.text(values[0]), measure.text(values[-1])
+    start = measure.text(values[0])
+    end = measure.text(values[-1])
     return labelled_row(label, f"{start} ", (curve, "green"), " ", (end, "bold"), note)

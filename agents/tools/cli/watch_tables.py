@@ -29,10 +29,8 @@ from fedbus.agents.tools.cli.run_phrases import (
     marked_user,
     task_type_of,
 )
-from fedbus.agents.tools.cli.terminal_layout import (
-    Listing,
-    columns,
-)
+from fedbus.agents.tools.cli.terminal_layout import Listing
+from fedbus.agents.tools.cli.terminal_text import columns
 
 WORK = {"predict": "predicting", "train": "training", "upload": "uploading"}
 

@@ -29,15 +29,8 @@ from fedbus.agents.tools.cli.run_phrases import (
     noun_of,
 )
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, NO_DEVICE_STATUS
-from fedbus.agents.tools.cli.terminal_layout import (
-    bar,
-    cells,
-    clock,
-    frame,
-    is_plain,
-    packed,
-    rate,
-)
+from fedbus.agents.tools.cli.terminal_layout import frame, is_plain
+from fedbus.agents.tools.cli.terminal_text import bar, cells, clock, packed, rate
 from fedbus.agents.tools.cli.waiting_lines import waiting_line
 from fedbus.agents.tools.cli.watch_charts import LABEL_WIDTH, labelled_row, score_rows
 from fedbus.agents.tools.cli.watch_tables import latest_listing, rounds_listing, site_listings, work_listing
@@ -48,10 +41,14 @@ FULL_HEIGHT = 18
 """Below this height in lines, the loss is shown only in the table, and users only as counts."""
 TABLE_WIDTH = 66
 """Columns of the table of rounds, if other tables are next to it."""
-BAR_WIDTH, BAR_TEXT = 40, 43
-"""Columns of the longest progress bar, and of the text after it."""
-SPARK_WIDTH, SPARK_TEXT = 40, 40
-"""Columns of the longest chart, and of the texts around it."""
+BAR_WIDTH = 40
+"""Columns of the longest progress bar."""
+BAR_TEXT = 43
+"""Columns that stay free for the text after the bar."""
+SPARK_WIDTH = 40
+"""Columns of the longest chart."""
+SPARK_TEXT = 40
+"""Columns that stay free for the texts around a chart."""
 STATUS_STYLES = {"completed": "bold green", "failed": "bold red", "cancelled": "bold yellow"}
 
 

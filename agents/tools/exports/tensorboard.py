@@ -74,12 +74,12 @@ class Export:
         except damaged:
             return False
         start = view.started_at.timestamp()
-        if not any(
-            event.wall_time == start and CONFIG_TAG in [value.tag for value in event.summary.value] for event in first
-        ):
+        at_start = [event for event in first if event.wall_time == start]
+        tags = [value.tag for event in at_start for value in event.summary.value]
+        if CONFIG_TAG not in tags:
             return False
         file.unlink()
         return True
 
-    def _add(self, summary: Any, step: int, at: Any) -> None:
-        self._writer.add_event(self._events.Event(wall_time=at.timestamp(), step=step, summary=summary))
+    def _add(self, summary: Any, step: int, time: Any) -> None:
+        self._writer.add_event(self._events.Event(wall_time=time.timestamp(), step=step, summary=summary))

@@ -1,4 +1,7 @@
-"""Call the libraries of experiment trackers: bypass proxies for this machine, and shorten errors to one line."""
+"""Make the libraries of experiment trackers, such as MLflow, behave like the rest of fedbus.
+
+Their errors become one line with a code and without credentials, and they use no proxy for this machine.
+"""
 
 from __future__ import annotations
 

@@ -7,31 +7,23 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shlex
 import shutil
-import struct
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.exports.tracked_values import round_metrics, settings
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
+from fedbus.agents.tools.exports.wandb_offline import EXTRA, IDENTITY_FILE, earlier_folders
 from fedbus.bus.process.installation import import_package
 
 PROJECT = "fedbus"
 START_TIME_KEY = "fedbus.started"
 """Key of the run's start time in the W&B config. It distinguishes runs of the same name."""
-EXTRA = "fedbus[wandb]"
-BLOCK, FILE_HEADER, FRAGMENT_HEADER = 32 * 1024, 7, 7
-"""Sizes in bytes in LevelDB's log format, which wandb uses. A record is split into fragments at the end of a block."""
-FULL, LAST = 1, 4
-"""Types of the fragments that complete a record."""
-IDENTITY_FILE = "fedbus.json"
-"""File in the folder of an offline export, with the part of the config that identifies the run. W&B ignores it."""
 
 
 class Export:
@@ -93,13 +85,14 @@ class Export:
 
     def end(self, view: RunView) -> None:
         """Close the run in W&B, marked as failed if the run failed."""
+        has_failed = view.finished is not None and view.finished.status == "failed"
         with self._errors():
-            self._tracked.finish(exit_code=int(view.finished is not None and view.finished.status == "failed"))
+            self._tracked.finish(exit_code=1 if has_failed else 0)
 
     def _remove_earlier(self, config: Mapping[str, Any]) -> None:
         folder = Path(self._wandb.Settings(root_dir=str(self._folder)).wandb_dir)
-        for old, its_config in list(_earlier_folders(folder, self._run)):
-            if _same_run(config, its_config):
+        for old, old_config in list(earlier_folders(folder, self._run)):
+            if _same_run(config, old_config):
                 shutil.rmtree(old)
 
     def _check_online(self, config: Mapping[str, Any]) -> None:
@@ -135,56 +128,3 @@ def _same_run(config: Mapping[str, Any], existing: Mapping[str, Any]) -> bool:
     # must have the two digests that only fedbus writes.
     same = all(existing[name] == value for name, value in config.items() if name in existing)
     return same and {"artifacts", "data"} <= existing.keys()
-
-
-def _earlier_folders(folder: Path, run: str) -> Iterator[tuple[Path, Mapping[str, Any]]]:
-    """Yield each offline folder of the W&B run with this id, with the content of its mark or else its whole config.
-
-    wandb names such a folder ``offline-run-YYYYMMDD_HHMMSS-ID``, and appends a number if that folder exists. Folders
-    without a readable config are skipped.
-    """
-    name = re.compile(rf"offline-run-\d{{8}}_\d{{6}}-{re.escape(run)}(?:-\d+)?")
-    for path in folder.glob("offline-run-*"):
-        if name.fullmatch(path.name) and path.is_dir() and not path.is_symlink():
-            try:
-                config = json.loads((path / IDENTITY_FILE).read_text())
-            except (OSError, ValueError):
-                # Earlier versions wrote no mark.
-                config = _config(path / f"run-{run}.wandb")
-            if isinstance(config, dict) and config:
-                yield path, config
-
-
-def _config(file: Path) -> dict[str, Any]:
-    record = import_package("wandb.proto.wandb_internal_pb2", EXTRA).Record
-    damaged = import_package("google.protobuf.message", EXTRA).DecodeError
-    try:
-        with file.open("rb") as stream:
-            for content in _records(stream):
-                message = record.FromString(content)
-                if message.HasField("run"):
-                    items = message.run.config.update
-                    return {item.key or ".".join(item.nested_key): json.loads(item.value_json) for item in items}
-    except (OSError, ValueError, damaged):
-        pass
-    return {}
-
-
-def _records(stream: BinaryIO) -> Iterator[bytes]:
-    """Yield the records of a log, joined from their fragments."""
-    position, record = FILE_HEADER, b""
-    stream.seek(position)
-    while True:
-        # The rest of a block that is too short for a header is padding.
-        if (left := BLOCK - position % BLOCK) < FRAGMENT_HEADER:
-            position += left
-            stream.seek(position)
-        header = stream.read(FRAGMENT_HEADER)
-        if len(header) < FRAGMENT_HEADER:
-            return
-        size, kind = struct.unpack_from("<HB", header, 4)
-        record += stream.read(size)
-        position += FRAGMENT_HEADER + size
-        if kind in (FULL, LAST):
-            yield record
-            record = b""

@@ -18,8 +18,69 @@ READS_PROTECTION = r"(?<!schemas)(?<!hello)(?<!\.)\.protection\b|is_protected|is
 # The constant, the text and the class of the task type. Reports also have the plain word, as in "Cox regression".
 NAMES_REGRESSION = r"""REGRESSION|["']regression["']|Regression\b|_regression"""
 
+DISPLAYS = (
+    "agents/core/views/",
+    "agents/tools/analysis/",
+    "agents/tools/cli/",
+    "agents/tools/exports/",
+    "browser_client/src/dashboard/",
+    "browser_client/src/lesson/",
+    "browser_client/src/runs/",
+    "fedbus/results.py",
+)
+MAY_READ_THE_KIND = (
+    # These translate the kind for all displays.
+    "agents/core/views/contents.py",
+    "agents/core/views/wording.py",
+    "browser_client/src/runs/contents.ts",
+    "browser_client/src/dashboard/wording.ts",
+    # These repeat what agents compute, or load a model.
+    "agents/tools/analysis/replay/",
+    "agents/tools/analysis/replay_evaluation.py",
+    "agents/tools/analysis/run_model.py",
+    "agents/tools/analysis/verify.py",
+    "agents/tools/analysis/what_if.py",
+    "browser_client/src/runs/model_choice.ts",
+    # These start runs, or list the settings themselves.
+    "agents/tools/cli/runs.py",
+    "agents/tools/cli/simulate.py",
+    "browser_client/src/runs/settings_table.ts",
+)
+READS_THE_KIND = re.compile(
+    r"""
+    \b(config|has)[?!]?\.(visitors|fit|sums)\b
+    | (?<!\bin\ )(?<!\bof\ )(?<![\w.])[\w.]*config[?!]?\.sites\b  # A loop over the names is allowed.
+    | \.(has_real_users|has_class_sums|sends_sums)\b
+    | [=!]=\ (CLASS_SUMS|["']class-sums["'])
+    """,
+    re.VERBOSE,
+)
+
 
 @pytest.mark.parametrize(("pattern", "most"), [(READS_PROTECTION, 25), (NAMES_REGRESSION, 4)])
 def test_few_files_know_a_kind_of_run(pattern: str, most: int) -> None:
     knowing = [str(path.relative_to(ROOT)) for path in SOURCES if re.search(pattern, path.read_text())]
     assert 0 < len(knowing) <= most, knowing
+
+
+def test_no_display_reads_the_kind_of_a_run() -> None:
+    names = [path.relative_to(ROOT).as_posix() for path in SOURCES]
+    displays = [name for name in names if name.startswith(DISPLAYS)]
+    reading = [name for name in displays if READS_THE_KIND.search((ROOT / name).read_text())]
+    assert [name for name in reading if not name.startswith(MAY_READ_THE_KIND)] == []
+    assert all((ROOT / name).exists() for name in (*DISPLAYS, *MAY_READ_THE_KIND))
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "if view.started.config.visitors:",
+        "if started.config.sites:",
+        "config.sites.length > 0",
+        "view.has.fit ? a : b",
+        "not config.has_real_users",
+        "config.strategy === 'class-sums'",
+    ],
+)
+def test_a_question_about_the_kind_is_found(code: str) -> None:
+    assert READS_THE_KIND.search(code)

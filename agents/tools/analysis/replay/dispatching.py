@@ -106,7 +106,8 @@ class DispatcherReplay:
 
     def _expected(self, stored: Stored, outcome: Replay) -> Payload | None:
         """Return the dispatcher's next event, with the recorded values of what the events do not determine."""
-        data, expected = stored.event.data, next(iter(self._decide()), None)
+        data = stored.event.data
+        expected = next(iter(self._decide()), None)
         if isinstance(expected, RoundPlanned) and isinstance(data, RoundFailed):
             # Planning failed because of an object in the store. The events do not show that.
             return RoundFailed(run=expected.run, round=expected.round, reason=data.reason)
@@ -128,7 +129,8 @@ class DispatcherReplay:
 
     def _check_spec(self, plan: RoundPlanned, sequence: int, outcome: Replay) -> None:
         """Compare the settings of a round's tasks, if the recording has the object to which the plan refers."""
-        body, expected = self._objects.get(plan.spec.sha256), self._driver.spec
+        body = self._objects.get(plan.spec.sha256)
+        expected = self._driver.spec
         if body is None or expected is None:
             return
         try:

@@ -51,7 +51,8 @@ class _HelpersReplay:
     """Follows the rounds of a protected run, and counts the sums that each user is in."""
 
     def __init__(self, started: RunStarted) -> None:
-        self._started, self._terms = started, terms_of(started.config)
+        self._started = started
+        self._terms = terms_of(started.config)
         self._run = RunAggregation(started)
         self._joined: set[str] = set()
         self._summed: set[int] = set()
@@ -82,11 +83,13 @@ class _HelpersReplay:
     @property
     def summary(self) -> str:
         """The privacy that follows from the sums so far, and what a replay cannot check."""
-        most, terms = max(self._participations.values(), default=0), self._terms
+        most = max(self._participations.values(), default=0)
+        terms = self._terms
         who = "A user"
         if contents_of(self._started).places:
             # Each place is in one sum. Only a visitor's browser knows how many places it has taken.
-            who, most = "A visitor whose browser keeps to the terms", min(len(self._summed), terms.max_participations)
+            who = "A visitor whose browser keeps to the terms"
+            most = min(len(self._summed), terms.max_participations)
         epsilon = terms.epsilon_after(most)
         spent = "without noise, so there is no ε" if epsilon is None else f"so ε = {epsilon:g} and δ = {terms.delta:g}"
         if self._started.simulated is not None:
@@ -137,7 +140,8 @@ class _HelpersReplay:
         """Check that a model has the sums of all helpers, and reports the noise and the ε that follow from them."""
         if state.answers is None:
             return [(f"the updates of round {data.round}, which takes answers out", data.updates, 0)]
-        terms, where = self._terms, f"of round {data.round}"
+        terms = self._terms
+        where = f"of round {data.round}"
         missing = ", ".join(name for name in terms.helpers if name not in state.answers.sums)
         findings: list[ComparedValues] = [(f"helpers without a sum for the model {where}", missing or None, None)]
         planned = state.plan.protection if state.plan else None

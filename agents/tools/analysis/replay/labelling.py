@@ -26,7 +26,8 @@ class LabellerReplay:
     """
 
     def __init__(self, started: RunStarted, dataset: RunDataset, objects: Objects) -> None:
-        self._started, self._dataset = started, dataset
+        self._started = started
+        self._dataset = dataset
         self._users = {user.user: user for user in dataset.users}
         self._matcher = LabelMatcher(dataset.classes)
         self._truth = objects.get(dataset.truth.sha256) if dataset.truth is not None else None
@@ -38,7 +39,8 @@ class LabellerReplay:
         if not isinstance(data, ImagesLabelled):
             return
         outcome.checked["labeller"] += 1
-        user, what = self._users.get(data.user), f"the labels of {data.user}"
+        user = self._users.get(data.user)
+        what = f"the labels of {data.user}"
         if user is None:
             outcome.differ(stored.sequence, "labeller", what, data, None)
             return
@@ -49,7 +51,8 @@ class LabellerReplay:
             return
         expected = images_labelled(self._started, user, labels, prompt_version=data.prompt_version, notice=data.notice)
         for field in ImagesLabelled.model_fields:
-            recorded, replayed = getattr(data, field), getattr(expected, field)
+            recorded = getattr(data, field)
+            replayed = getattr(expected, field)
             outcome.compare(stored.sequence, "labeller", f"{what} ({field})", recorded, replayed)
 
     def _labels(self, data: ImagesLabelled) -> UserLabels:

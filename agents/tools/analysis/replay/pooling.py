@@ -35,7 +35,9 @@ class PoolingReplay:
     """Computes each user's score and each pooled evaluation again. It only reads from ``objects``."""
 
     def __init__(self, started: RunStarted, classes: tuple[str, ...], objects: Objects) -> None:
-        self._started, self._classes, self._objects = started, classes, objects
+        self._started = started
+        self._classes = classes
+        self._objects = objects
         self._models = {0: started.base_model.sha256}
         self._answers = defaultdict[int, dict[str, UserEvaluated]](dict)
 
@@ -73,7 +75,9 @@ class PoolingReplay:
 
     async def _answer(self, data: UserEvaluated) -> UserEvaluated | str:
         """Return a site's answer with the score that its sums give, or why they give none."""
-        config, score, examples = self._started.config, None, 0
+        config = self._started.config
+        score = None
+        examples = 0
         if data.user not in config.sites:
             return "nothing: the run has no such user"
         if data.sums is not None:
@@ -83,7 +87,8 @@ class PoolingReplay:
                 return "nothing: its sums are missing or damaged"
             if not fits_classes(sums, scored_classes(config.kind, self._classes)):
                 return "nothing: its sums have other classes than the run"
-            score, examples = score_of_sums(config, self._classes, sums), sum(part.examples for part in sums.parts)
+            score = score_of_sums(config, self._classes, sums)
+            examples = sum(part.examples for part in sums.parts)
         self._answers[data.round].setdefault(data.user, data)
         if score and data.score and _agree(score, data.score):
             score = data.score
@@ -100,7 +105,8 @@ class PoolingReplay:
 
 def _agree(replayed: Score, recorded: Score) -> bool:
     """Return whether two scores differ only in their last digits, which depend on the user's version of Python."""
-    new, old = replayed.measures(), recorded.measures()
+    new = replayed.measures()
+    old = recorded.measures()
     if new.keys() != old.keys():
         return False
     pairs = [(new[measure], old[measure]) for measure in new]

@@ -74,7 +74,8 @@ class AggregatorReplay:
         return expected
 
     def _check_decision(self, data: RoundPayload, stored: Stored, outcome: Replay) -> EventOrReason:
-        aggregation, what = self.run.round(data.round), f"the decision on round {data.round}"
+        aggregation = self.run.round(data.round)
+        what = f"the decision on round {data.round}"
         expected: EventOrReason
         match data:
             case ModelPublished():
@@ -92,7 +93,8 @@ class AggregatorReplay:
                 # If a round could not be planned, the dispatcher has published round.failed.
                 return data
             case RoundFailed() if data.code is not None:
-                what, expected = f"the failure of round {data.round}", self._failure(data, aggregation, outcome)
+                what = f"the failure of round {data.round}"
+                expected = self._failure(data, aggregation, outcome)
             case _:
                 # A recording has no messages about progress. An extension itself shows that there were some.
                 aggregation.state.has_progress = isinstance(data, RoundExtended) and data.progress
@@ -121,7 +123,8 @@ class AggregatorReplay:
 
     def _failure(self, data: RoundFailed, aggregation: RoundAggregation, outcome: Replay) -> EventOrReason:
         """Repeat a failure with a code. The strategy must fail with the same code, but may give another reason."""
-        state, failed = aggregation.state, f"it failed with {data.code}"
+        state = aggregation.state
+        failed = f"it failed with {data.code}"
         if state.plan is None:
             return f"{failed}, but was never planned"
         if not data.reason:

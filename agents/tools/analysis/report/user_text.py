@@ -32,7 +32,8 @@ def users_table(summary: UserSummary) -> Table:
     """Return a table with the means and the spread over the users, before and after the run."""
     table = _users_table(summary, "accuracy of the users")
     for name, text in _ROW_TITLES.items():
-        before, after = getattr(summary.before, name), getattr(summary.after, name)
+        before = getattr(summary.before, name)
+        after = getattr(summary.after, name)
         table.add_row(text, *_before_and_after(before, after, getattr(summary.alone, name, None)))
     return table
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from rich.console import Group
 
-from fedbus.agents.tools.cli.terminal_layout import Listing, cells, clock, divide_lines, packed, rate, sparkline
+from fedbus.agents.tools.cli.terminal_layout import Listing, divide_lines
+from fedbus.agents.tools.cli.terminal_text import cells, clock, packed, rate, sparkline
 
 
 def listing(wanted: int, least: int = 1) -> Listing:

@@ -1,0 +1,82 @@
+"""Find the gateway that a command means: the one of ``--gateway``, or that of the fedbus started in this folder.
+
+The gateway is the server to which clients, helpers and browsers connect.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Annotated
+from urllib.parse import urlsplit
+
+import httpx
+import typer
+
+from fedbus.agents.client.settings import ClientSettings
+from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.runtime.address import (
+    Address,
+)
+from fedbus.agents.runtime.connection import (
+    DEFAULT_GATEWAY_URL,
+    DEFAULT_STORE,
+    InstanceInfo,
+    read_connection,
+)
+from fedbus.agents.runtime.machine import uses_proxy
+from fedbus.agents.runtime.settings import variable
+
+RETRY_S = 0.5
+"""Seconds between two attempts to reach the gateway."""
+
+
+def _checked_address(url: str) -> str:
+    parts = urlsplit(url)
+    if url and (parts.scheme not in ("http", "https") or not parts.hostname):
+        raise typer.BadParameter(f"{url!r} is not like http://127.0.0.1:8700 or https://fedbus.example")
+    return url
+
+
+Gateway = Annotated[
+    str,
+    typer.Option(
+        "--gateway",
+        envvar=variable(ClientSettings, "url"),
+        callback=_checked_address,
+        help="URL of the gateway. Default: that of the fedbus started in this folder.",
+    ),
+]
+
+
+def find_gateway(gateway: str, token: str, store: Path = DEFAULT_STORE) -> InstanceInfo:
+    """Return the gateway's address and token.
+
+    An empty ``gateway`` is read from the connection file in ``store``. An empty ``token`` is read from it too,
+    if the file is about the same gateway. ``FEDBUS_GATEWAY_PORT`` replaces the port of the default address.
+    """
+    stored = read_connection(store)
+    url = (gateway or _local_url(stored)).rstrip("/")
+    # Never send this folder's token to another gateway.
+    stored_token = stored.join_token if stored and stored.gateway_url == url else ""
+    return InstanceInfo(nats_url="nats://unused", gateway_url=url, join_token=token or stored_token)
+
+
+def _local_url(stored: InstanceInfo | None) -> str:
+    """Return the address of the gateway of this folder's fedbus, or the one at which it would start."""
+    url = stored.gateway_url if stored and stored.gateway_url else DEFAULT_GATEWAY_URL
+    port = os.environ.get(variable(GatewaySettings, "port"), "")
+    is_valid_port = port.isdecimal() and 0 < int(port) <= 65_535
+    if url == DEFAULT_GATEWAY_URL and is_valid_port:
+        return f"{url.rpartition(':')[0]}:{int(port)}"
+    return url
+
+
+def address_of(target: InstanceInfo) -> Address:
+    """Return what clients need to connect to this gateway."""
+    return Address(target.gateway_url, target.join_token, ClientSettings().ca)
+
+
+def http_client(gateway: Address, timeout_s: float) -> httpx.AsyncClient:
+    """Return an HTTP client with the gateway's certificate authority, and without a proxy for this machine."""
+    return httpx.AsyncClient(timeout=timeout_s, verify=gateway.http_tls(), trust_env=uses_proxy(gateway.url))
