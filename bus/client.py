@@ -32,7 +32,7 @@ from fedbus.bus.stream.event_reader import EventReader
 from fedbus.bus.stream.live_reader import LiveReader
 from fedbus.bus.stream.publisher import Publisher, event_in, find_event
 from fedbus.bus.workers.consumer import Measured, PullConsumer, measure, measure_all
-from fedbus.bus.workers.worker import Retry, retry, settle
+from fedbus.bus.workers.retry_requests import Retry, retry, settle
 
 __all__ = ["Bus", "BusStatistics", "CaughtUp", "Published"]
 L = TypeVar("L", bound=Live)

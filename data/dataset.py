@@ -24,7 +24,8 @@ from pydantic import Field, ValidationError, model_validator
 from safetensors import safe_open
 from safetensors.numpy import save
 
-from fedbus.bus.process.files import check_output, sha256_of, write_atomically
+from fedbus.bus.process.digests import sha256_of
+from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading
@@ -34,7 +35,8 @@ from fedbus.data.tables.schema import QuantityLabel, Scaling, TableSchema, schem
 from fedbus.data.user_dataset import FORMS, TENSOR_ERRORS, form_name
 
 MANIFEST_NAME = "manifest.json"
-USERS, HELD_OUT = "users", "held_out"
+USERS = "users"
+HELD_OUT = "held_out"
 """Folders of two datasets that are prepared together: one to train on, one to evaluate on."""
 SCHEMA_NAME = "schema.json"
 """Schema of a table, which people can read and edit. Programs read it in the manifest."""
@@ -42,7 +44,8 @@ JOURNAL_NAME = "manifest.partial.json"
 """Manifest of the images written so far by a preparation (`fedbus.data.images.writing`) that has not finished."""
 PART_BYTES = 64 * 1024 * 1024
 """Maximum bytes of the tensor in one file, which bounds the memory needed to read it."""
-MAX_ID, MAX_SOURCE = 500, 4_000
+MAX_ID = 500
+MAX_SOURCE = 4_000
 """Maximum characters of an example's id and of its source."""
 MAX_VALUES = 1 << 20
 """Maximum number of values of a vector, and of tokens of a window."""

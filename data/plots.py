@@ -1,40 +1,22 @@
-"""Show each user's examples by class, as a table or a heat map, and make names from datasets safe for matplotlib."""
+"""Show how a partition spreads the classes over the users, as a table for the terminal or as a heat map."""
 
 from __future__ import annotations
 
-import contextlib
-import warnings
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
 from rich.table import Table
 
-from fedbus.data.wording import short
+from fedbus.data.matplotlib_text import drawable as drawable  # MOVED
+from fedbus.data.matplotlib_text import without_glyph_warnings as without_glyph_warnings  # MOVED
 
 MAX_COLUMNS = 20
 """Maximum number of classes, and of users in an image, whose names are shown.
 
 With more classes, the table has no columns for them, and shows only how many classes each user has.
 """
-
-
-def drawable(text: str, longest: int = 200) -> str:
-    """Return the text so that matplotlib draws it literally, cut to `longest` characters.
-
-    Control characters would make an SVG file invalid, and dollar signs would begin a formula.
-    """
-    plain = "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in " ".join(text.split()))
-    return short(plain, longest).replace("$", r"\$")
-
-
-@contextlib.contextmanager
-def without_glyph_warnings() -> Iterator[None]:
-    """Suppress matplotlib's warning for each character that the font lacks. It draws a box for such a character."""
-    with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", r"Glyph \d+ ", UserWarning)
-        yield
 
 
 def counts_table(counts: NDArray[np.int64], users: Sequence[str], classes: Sequence[str]) -> Table:

@@ -20,7 +20,8 @@ from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.text_examples import hold_out_ends, windows
 from fedbus.data.tokens import open_tokenizer
 
-_TOKENS, _STRIDE = 64, 16
+_TOKENS = 64
+_STRIDE = 16
 """Length of a window of text, and the distance between the beginnings of two windows, in bytes."""
 MIN_TEXT_LENGTH = 2_000
 """Minimum characters of a module's docstrings for the module to become a user."""

@@ -7,37 +7,33 @@ show how the model does for new persons.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Literal, NamedTuple
+from typing import Literal
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
+from fedbus.data.owner_groups import TINY_CLASS_SIZE as TINY_CLASS_SIZE  # MOVED
+from fedbus.data.owner_groups import Counts as Counts  # MOVED
+from fedbus.data.owner_groups import Owner as Owner  # MOVED
+from fedbus.data.owner_groups import choose_owners, owners_of
+from fedbus.data.owner_groups import counts_of as counts_of  # MOVED
+from fedbus.data.owner_groups import folds_of as folds_of  # MOVED
+from fedbus.data.owner_groups import total_of as total_of  # MOVED
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import Note, count_of, some_of
 
 MIN_USERS = 5
 """Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
-TINY_CLASS_SIZE = 2
-"""Largest number of examples of a class that a split may hold out completely, so that no user has any."""
 SMALL_CLASS_SHARE = 0.2
 """A class is small if it has less than this fraction of the examples of the most frequent class."""
 ROW = "row"
 """Value of `--latest` that stands for the order of the source."""
-_MAX_DRAWS = 20
-"""Most random choices of users that are tried. The first one that has all classes and the right size is taken."""
-_SIZE_TOLERANCE = 0.2
-"""Largest relative difference between the wanted and the actual number of held-out examples that counts as right."""
 _LEAK_WARNING = "so the evaluation can be much better than it would be for new users"
-
-Owner = str | int
-"""The name of a user, or the index of an example without a user."""
-Counts = Counter[str | None]
-"""Number of examples of each class. None stands for examples whose class does not matter, such as quantities."""
 Split = Literal["by-user", "within-users"]
 
 
@@ -220,55 +216,6 @@ def note_common_users(training: Iterable[str | None], held_out: Iterable[str | N
         )
 
 
-def owners_of(users: Iterable[str | None]) -> list[Owner]:
-    """Return the owner of each example. An example without a user counts as a user of its own."""
-    return [user or index for index, user in enumerate(users)]
-
-
-def counts_of(owners: Iterable[Owner], labels: Iterable[str | None]) -> dict[Owner, Counts]:
-    """Count the examples of each owner by class. A few classes that are too small to be in both parts count as None."""
-    labels = list(labels)
-    totals = Counter(labels)
-    tiny = {label for label, count in totals.items() if count <= TINY_CLASS_SIZE}
-    if 2 * sum(totals[label] for label in tiny) > len(labels):
-        tiny = set()
-    counts: defaultdict[Owner, Counts] = defaultdict(Counter)
-    for owner, label in zip(owners, labels, strict=True):
-        counts[owner][None if label in tiny else label] += 1
-    return dict(counts)
-
-
-def total_of(counts: Iterable[Counts]) -> Counts:
-    """Add up the counts of several owners."""
-    total: Counts = Counter()
-    for owner_counts in counts:
-        total.update(owner_counts)
-    return total
-
-
-def folds_of(counts: Mapping[Owner, Counts], folds: int, seed: int) -> list[set[Owner]]:
-    """Divide the owners into `folds` groups with similar numbers of examples of each class.
-
-    No group is empty if there are enough owners. The largest owners are placed first, each into the group that has the
-    smallest share of its classes.
-    """
-    totals = total_of(counts.values())
-    column = {label: index for index, label in enumerate(totals)}
-    shares = np.zeros((folds, len(totals)))
-    sizes = np.zeros(folds)
-    groups: list[set[Owner]] = [set() for _ in range(folds)]
-    for owner in sorted(_shuffled(counts, np.random.default_rng(seed)), key=lambda owner: -counts[owner].total()):
-        columns = [column[label] for label in counts[owner]]
-        examples = np.array(list(counts[owner].values()))
-        overlaps = shares[:, columns] @ examples
-        # The last key of lexsort comes first, so the size only breaks ties.
-        fold = int(np.lexsort((sizes, overlaps))[0])
-        shares[fold, columns] += examples / [totals[label] for label in counts[owner]]
-        sizes[fold] += examples.sum()
-        groups[fold].add(owner)
-    return groups
-
-
 def _keep_small_classes_in_proportion(held_out: list[int], training: list[int], labels: Sequence[str | None]) -> None:
     """Swap examples until each small class has its share of the held-out part, to within one example.
 
@@ -316,81 +263,3 @@ def _add_missing_classes(part: list[int], other: list[int], labels: Sequence[str
         freed = places[most_overrepresented].pop()
         part[freed], other[place] = index, part[freed]
         places[label].append(freed)
-
-
-class _Attempt(NamedTuple):
-    """A choice of owners, the number of classes that they lack, and the relative error of their size."""
-
-    owners: set[Owner]
-    missing_classes: int
-    size_error: float
-
-
-def choose_owners(counts: Mapping[Owner, Counts], share: float, seed: int) -> set[Owner]:
-    """Return random owners who have about `share` of each class, or none if each is the only one with some class."""
-    totals = total_of(counts.values())
-    generator = np.random.default_rng(seed)
-    attempts = []
-    for _ in range(_MAX_DRAWS):
-        held, held_counts = _draw(_shuffled(counts, generator), counts, totals, share)
-        missing = len(totals.keys() - held_counts.keys() - {None})
-        size_error = abs(held_counts.total() / (share * totals.total()) - 1)
-        is_good = not missing and size_error <= _SIZE_TOLERANCE
-        if is_good or not held:
-            return held
-        attempts.append(_Attempt(held, missing, size_error))
-    return min(attempts, key=lambda attempt: (attempt.missing_classes, attempt.size_error)).owners
-
-
-def _draw(
-    order: Sequence[Owner], counts: Mapping[Owner, Counts], totals: Counts, share: float
-) -> tuple[set[Owner], Counts]:
-    """Take owners in this order as long as they improve the held-out part. Return them and their counts."""
-    held: set[Owner] = set()
-    taken: Counts = Counter()
-    wanted = share * totals.total()
-    # Training keeps at least half of its intended share of each class.
-    usual_limit = (1 + share) / 2
-    classes = totals.keys() - {None}
-
-    def take(is_wanted: Callable[[Counts], bool], *, limit: float = usual_limit) -> None:
-        """Take the owners that are wanted, if less than `limit` of each class is then held out."""
-        for owner in order:
-            added = counts[owner]
-            if owner in held or not is_wanted(added) or taken.total() + added.total() >= limit * totals.total():
-                continue
-            if all(taken[label] + count < limit * totals[label] for label, count in added.items() if label is not None):
-                held.add(owner)
-                taken.update(added)
-
-    def evens_classes(added: Counts) -> bool:
-        # The squared differences from the wanted counts become smaller, each divided by the size of its class.
-        return sum(count * ((taken[label] + count / 2) / totals[label] - share) for label, count in added.items()) < 0
-
-    def adds_class(added: Counts) -> bool:
-        return any(label in classes and label not in taken for label in added)
-
-    def adds_class_within_twice_the_size(added: Counts) -> bool:
-        return adds_class(added) and taken.total() + added.total() <= 2 * wanted
-
-    def approaches_size(added: Counts) -> bool:
-        return taken.total() + added.total() / 2 < wanted
-
-    def is_essential(added: Counts) -> bool:
-        # An evaluation needs an example, and two classes, even if the held-out part becomes large.
-        if not held:
-            return True
-        return adds_class(added) and len(taken.keys() & classes) < 2
-
-    take(evens_classes)
-    take(adds_class_within_twice_the_size)
-    take(approaches_size)
-    take(is_essential)
-    take(is_essential, limit=1)
-    return held, taken
-
-
-def _shuffled(owners: Iterable[Owner], generator: np.random.Generator) -> list[Owner]:
-    """Return the owners in a random order that does not depend on the order of the rows."""
-    by_name = sorted(owners, key=repr)
-    return [by_name[index] for index in generator.permutation(len(by_name))]

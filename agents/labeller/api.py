@@ -1,6 +1,7 @@
-"""Send requests to an OpenAI-compatible API, retry temporary errors, and adapt requests that the server refuses.
+"""Get replies about images from an OpenAI-compatible API, despite its temporary errors and its differences.
 
-Responses have a size limit, so that a faulty server cannot fill the memory.
+``BatchLabeller`` calls ``LabelApi.ask`` for each batch. Each request first reserves its possible cost. If the server
+refuses a parameter, later requests avoid it.
 """
 
 from __future__ import annotations
@@ -15,11 +16,10 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-import httpx2
 import numpy as np
 import openai
 from numpy.typing import NDArray
-from openai import AsyncOpenAI, DefaultAsyncHttpxClient
+from openai import AsyncOpenAI
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception
 
 from fedbus.agents.core.labels.errors import ApiRefusedError
@@ -34,11 +34,12 @@ from fedbus.agents.labeller.api_errors import (
     wanted_wait_s,
 )
 from fedbus.agents.labeller.command_context import CommandContext
+from fedbus.agents.labeller.completions import NoReply, Reply, read_reply
 from fedbus.agents.labeller.costs import CostBudget, Estimate, Hold, estimate, read_models
-from fedbus.agents.labeller.prompt import NoReply, Prompt, Reply, read_reply
+from fedbus.agents.labeller.http_client import ReplyTooLongError, size_limited_client
+from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.request_form import STORE, RequestForm
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.machine import uses_proxy
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 
@@ -57,10 +58,6 @@ _CHECK_EVERY_S = 0.5
 """Seconds between two checks for such a silence."""
 _GREY = 128
 """Value of the pixels in a harmless image, with which a request shows whether the original image caused a refusal."""
-MOST_RESPONSE_BYTES = 8 << 20
-"""Maximum bytes of an uncompressed response, far more than an answer about labels has."""
-MOST_COMPRESSED_BYTES = 128 << 10
-"""Maximum bytes of a compressed response, because decompression can make it a thousand times larger."""
 log = logging.getLogger(__name__)
 
 
@@ -371,38 +368,3 @@ async def label_api(
                 yield api
             finally:
                 command.on_silence("")
-
-
-class ReplyTooLongError(Exception):
-    """The response is larger than the limit."""
-
-
-class _LimitedStream(httpx2.AsyncByteStream):
-    """Body of a response that raises an error after ``most`` bytes."""
-
-    def __init__(self, stream: httpx2.AsyncByteStream, most: int) -> None:
-        self._stream = stream
-        self._most = most
-
-    async def __aiter__(self) -> AsyncIterator[bytes]:
-        left = self._most
-        async for part in self._stream:
-            left -= len(part)
-            if left < 0:
-                raise ReplyTooLongError(f"the answer has more than {self._most} bytes")
-            yield part
-
-    async def aclose(self) -> None:
-        await self._stream.aclose()
-
-
-async def _limit_size(response: httpx2.Response) -> None:
-    assert isinstance(response.stream, httpx2.AsyncByteStream)
-    encoded = response.headers.get("content-encoding", "identity") != "identity"
-    response.stream = _LimitedStream(response.stream, MOST_COMPRESSED_BYTES if encoded else MOST_RESPONSE_BYTES)
-
-
-def size_limited_client(timeout_s: float, base_url: str | None = None) -> httpx2.AsyncClient:
-    """Return an HTTP client for ``AsyncOpenAI``, which closes it. It uses no proxy for a server on this machine."""
-    direct = base_url is not None and not uses_proxy(base_url)
-    return DefaultAsyncHttpxClient(timeout=timeout_s, event_hooks={"response": [_limit_size]}, trust_env=not direct)

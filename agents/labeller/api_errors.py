@@ -23,8 +23,8 @@ import openai
 
 from fedbus.agents.core.labels.errors import ApiAddressError, ApiRefusedError, ApiUnavailableError
 from fedbus.agents.labeller.command_context import CommandContext
+from fedbus.agents.labeller.completions import NoReply, is_web_page
 from fedbus.agents.labeller.costs import shutdown_notice
-from fedbus.agents.labeller.prompt import NoReply, is_web_page
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.bus.process.logs import without_login
 

@@ -28,8 +28,9 @@ from fedbus.agents.labeller.api import LabelApi, label_api
 from fedbus.agents.labeller.api_errors import THINK_LESS
 from fedbus.agents.labeller.cache import AnswerCache, open_cache
 from fedbus.agents.labeller.command_context import FOR_RUNS, CommandContext
+from fedbus.agents.labeller.completions import Reply
 from fedbus.agents.labeller.costs import NO_COST, Estimate, ModelFacts, dollars, estimate, read_models
-from fedbus.agents.labeller.prompt import Prompt, Reply
+from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.providers import LoadImages, Provider, labels_from
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.bus.errors import FedbusError

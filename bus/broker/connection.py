@@ -19,11 +19,11 @@ from nats.js import JetStreamContext
 from nats.js.api import PubAck, RawStreamMsg, StreamInfo
 
 from fedbus.bus.broker.connect import UPGRADE_HINT, BrokerLocator, Connector, check_server_version, is_same_stream
+from fedbus.bus.broker.inboxes import Inboxes
 from fedbus.bus.broker.nats_client import (
     OUTAGES,
     WRONG_LAST_SEQUENCE,
     Attempt,
-    Inboxes,
     NatsClient,
     best_effort,
     cancellable,
@@ -47,7 +47,8 @@ FORMER_LEADER_S = 20.0
 """Seconds after which nats-server makes a leader step down at the latest, if it is cut off from the other brokers."""
 _POLL_S = 0.25
 """Seconds between two checks whether all replicas follow a stream's leader."""
-_FIRST_RETRY_S, _LAST_RETRY_S = 0.05, 1.0
+_FIRST_RETRY_S = 0.05
+_LAST_RETRY_S = 1.0
 """Shortest and longest pause before a request is repeated, in seconds. It doubles after each attempt."""
 _DENIAL = re.compile(r'permissions violation for (publish|subscription) to "([^"]+)"', re.IGNORECASE)
 log = logging.getLogger(__name__)

@@ -36,7 +36,8 @@ OTHER_SERVER_HINT = (
 
 It does not suggest an account for fedbus on that server. After the first account is added, applications without
 one lose JetStream."""
-MAX_DEAD_LETTERS, MAX_DEAD_LETTER_BYTES = 6_000, 64 << 20
+MAX_DEAD_LETTERS = 6_000
+MAX_DEAD_LETTER_BYTES = 64 << 20
 """Limits of the dead-letter queue, in messages and bytes. Beyond them, the oldest messages are deleted."""
 NEWEST_DEAD_LETTERS = 128
 """Messages that the dead-letter queue keeps on one subject. Many malformed messages from one sender share a subject,

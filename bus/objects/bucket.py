@@ -32,7 +32,8 @@ from fedbus.bus.schemas.values import Ref
 
 CHUNK_BYTES = 512 * 1024
 """Bytes of a chunk. nats-server accepts messages of 1 MB by default."""
-MEDIA_TYPE, FIRST_SEQUENCE = "media-type", "first-sequence"
+MEDIA_TYPE = "media-type"
+FIRST_SEQUENCE = "first-sequence"
 """Headers in the metadata: the object's media type, and the sequence of its first chunk, which makes reading faster."""
 _CHUNK_PREFIX = f"$O.{BUCKET}.C."
 _META_PREFIX = f"$O.{BUCKET}.M."

@@ -22,7 +22,8 @@ from fedbus.bus.objects.bucket import ObjectEntry
 from fedbus.bus.objects.marking import OWN_NAME, MarkedObjects, digests_in, payload_in
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
-from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.object_references import references
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 from fedbus.bus.schemas.values import Ref, RefWithin
 

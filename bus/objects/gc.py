@@ -28,7 +28,8 @@ from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
-_UNUSED, _RELEASED = "no event refers to it", "its events no longer need it"
+_UNUSED = "no event refers to it"
+_RELEASED = "its events no longer need it"
 """Reasons that are recorded with a deletion."""
 log = logging.getLogger(__name__)
 

@@ -15,7 +15,8 @@ from collections.abc import Iterable, Mapping
 from fedbus.bus.errors import MalformedEventError, ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, Objects
 from fedbus.bus.schemas.envelope import parse_event
-from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.object_references import references
+from fedbus.bus.schemas.payload import Payload
 
 OWN_NAME = re.compile(r"sha256-[0-9a-f]{64}")
 """Names that fedbus gives to objects. Others belong to other programs and are kept."""

@@ -36,7 +36,8 @@ MAX_BATCH_BYTES = 8 << 20
 """Largest number of bytes that the objects in one atomic batch have together."""
 FRESH_S = 300.0
 """Seconds after which putting an existing object again resets its age."""
-_FIRST_PAUSE_S, _LAST_PAUSE_S = 0.2, 2.0
+_FIRST_PAUSE_S = 0.2
+_LAST_PAUSE_S = 2.0
 """Seconds before a failed upload is repeated for the first time, and at most."""
 Chunks = Callable[[], AsyncIterator[bytes]]
 log = logging.getLogger(__name__)

@@ -9,8 +9,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
-import functools
-import hashlib
 import logging
 import os
 import re
@@ -23,6 +21,8 @@ from pathlib import Path
 from typing import IO
 
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.digests import cached_sha256_of as cached_sha256_of  # MOVED
+from fedbus.bus.process.digests import sha256_of as sha256_of  # MOVED
 
 _START_TIME = time.time()
 """About when this process started, in seconds since the epoch."""
@@ -82,23 +82,6 @@ def write_private(path: Path, text: str) -> None:
     """Replace ``path`` with a file that only its owner can read, even while it is being written."""
     with replacing(path, durable=False, mode=0o600) as stream:
         stream.write(text.encode())
-
-
-def sha256_of(path: Path) -> str:
-    """Return the SHA-256 of a file in hex. The file is read in blocks, so it may be larger than memory."""
-    with path.open("rb") as stream:
-        return hashlib.file_digest(stream, "sha256").hexdigest()
-
-
-def cached_sha256_of(path: Path) -> str:
-    """Return the SHA-256 of a file. It is computed again only if the file's time or size has changed."""
-    changed = path.stat()
-    return _cached_digest(path.absolute(), changed.st_mtime_ns, changed.st_size)
-
-
-@functools.lru_cache(maxsize=1 << 18)
-def _cached_digest(path: Path, changed_ns: int, size: int) -> str:
-    return sha256_of(path)
 
 
 def files_below(folder: Path) -> dict[str, Path]:

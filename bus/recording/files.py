@@ -33,7 +33,8 @@ from fedbus.bus.recording.lines import (
     writing,
 )
 from fedbus.bus.schemas.envelope import Stored, event_of
-from fedbus.bus.schemas.payload import Payload, Reference, references
+from fedbus.bus.schemas.object_references import Reference, references
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.bus.schemas.values import Ref

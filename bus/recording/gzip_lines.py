@@ -38,7 +38,8 @@ class GzipLines:
             self._file.write(self._compressor.flush(zlib.Z_SYNC_FLUSH))
             self._begin(strategy)
         self._file.write(self._compressor.compress(line))
-        self._checksum, self._size = zlib.crc32(line, self._checksum), self._size + len(line)
+        self._checksum = zlib.crc32(line, self._checksum)
+        self._size += len(line)
 
     def finish(self) -> None:
         """Write the last block, the checksum and the size."""

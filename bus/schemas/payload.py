@@ -2,21 +2,21 @@
 
 A subclass that defines ``TYPE`` is registered when Python creates the class. Subjects, permissions, the AsyncAPI
 document, garbage collection and recordings are derived from the registry, so import the module that declares an
-application's messages before you use them. Marks on fields tell how to treat the objects that an event refers to.
+application's messages before you use them.
 """
 
 from __future__ import annotations
 
-import functools
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, ClassVar, get_args
 
-from pydantic import BaseModel
-
 from fedbus.bus.errors import FedbusError, MalformedEventError, NoWordsError
-from fedbus.bus.schemas.values import Frozen, Name, Ref
+from fedbus.bus.schemas.object_references import BULK as BULK
+from fedbus.bus.schemas.object_references import Document as Document
+from fedbus.bus.schemas.object_references import references as references  # MOVED
+from fedbus.bus.schemas.values import Frozen, Name
 
 OPERATOR = "cli"
 """The role that creates the streams and requests retries of dead letters."""
@@ -212,67 +212,3 @@ def _check_declared() -> None:
             "no event is declared in this process",
             hint="import the module that declares the events before you read any",
         )
-
-
-@dataclass(frozen=True)
-class Document:
-    """Marks the references in a field as JSON objects of class ``model``, which may refer to further objects."""
-
-    model: type[BaseModel]
-
-
-@dataclass(frozen=True)
-class Bulk:
-    """Marks the references in a field as bulk data, such as training examples. By default, recordings omit it."""
-
-
-BULK = Bulk()
-
-
-@dataclass(frozen=True)
-class Reference:
-    """A reference with the marks of its field."""
-
-    ref: Ref
-    document: type[BaseModel] | None
-    bulk: bool
-
-
-def references(value: BaseModel) -> Iterator[Reference]:
-    """Yield every reference inside a model, depth first, in the order of its fields."""
-    marks = _marks(type(value))
-    for name in type(value).model_fields:
-        yield from _inside(getattr(value, name), *marks[name])
-
-
-def _inside(value: object, document: type[BaseModel] | None, bulk: bool) -> Iterator[Reference]:
-    if isinstance(value, Ref):
-        yield Reference(value, document, bulk)
-    elif isinstance(value, BaseModel):
-        yield from references(value)
-    elif isinstance(value, tuple | list):
-        for item in value:
-            yield from _inside(item, document, bulk)
-    elif isinstance(value, Mapping):
-        for item in value.values():
-            yield from _inside(item, document, bulk)
-
-
-@functools.cache
-def _marks(model: type[BaseModel]) -> dict[str, tuple[type[BaseModel] | None, bool]]:
-    """Return for each field the model of its documents and whether it is bulk.
-
-    A mark counts at any depth of the field's annotation.
-    """
-    by_field = {}
-    for name, field in model.model_fields.items():
-        marks = [*field.metadata, *_nested(field.annotation)]
-        documents = [mark.model for mark in marks if isinstance(mark, Document)]
-        by_field[name] = (documents[0] if documents else None, BULK in marks)
-    return by_field
-
-
-def _nested(annotation: object) -> Iterator[Any]:
-    yield from getattr(annotation, "__metadata__", ())
-    for argument in get_args(annotation):
-        yield from _nested(argument)

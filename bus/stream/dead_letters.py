@@ -24,9 +24,11 @@ from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.subjects import EVENT_STREAM, DlqSubject, flood_subject, parse_dlq_subject, sender_of
 
-REASON, SUBJECT = "Fedbus-Reason", "Fedbus-Subject"
+REASON = "Fedbus-Reason"
+SUBJECT = "Fedbus-Subject"
 """Headers of a dead letter: why it is one, and the subject of the event."""
-SEQUENCE, COUNT = "Fedbus-Sequence", "Fedbus-Count"
+SEQUENCE = "Fedbus-Sequence"
+COUNT = "Fedbus-Count"
 """Headers of dead letters from a flood: the event's sequence, and how many their shared subject has had so far."""
 MAX_OWN_SUBJECTS = 32
 """Malformed messages of one sender whose dead letters each connection writes to their own subjects."""

@@ -125,7 +125,9 @@ class PullReader:
 
     def forget_requests(self) -> None:
         """Reset the state of earlier requests after ``ConsumerGone``, because their messages will not arrive."""
-        self._outstanding, self._gone, self._losses = 0, None, self._connection.losses
+        self._outstanding = 0
+        self._gone = None
+        self._losses = self._connection.losses
 
     def drain(self) -> list[Msg]:
         """Return the messages that were received and not taken."""

@@ -16,7 +16,7 @@ from fedbus.data.checks.survey import (
 from fedbus.data.checks.survival import survival_finding
 from fedbus.data.findings import Finding
 from fedbus.data.tables.marks import is_value
-from fedbus.data.tables.recoding import class_columns
+from fedbus.data.tables.one_hot_labels import class_columns
 from fedbus.data.wording import OTHER_DATA, listed, quoted
 
 _SEPARATOR = re.compile(r" and |[^\w\s]+|[\s_]")

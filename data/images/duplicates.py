@@ -19,7 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from fedbus.bus.process.files import sha256_of
+from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.file_access import files_below

@@ -20,7 +20,7 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.sites.summary import ColumnSummary
 from fedbus.data.sites.sums import ANSWERS, BySite, by_value, difference, moments, sites_by_value
 from fedbus.data.sites.units import in_usual_unit
-from fedbus.data.tables.label import MAX_LEVELS, levels_of
+from fedbus.data.tables.levels import MAX_LEVELS, levels_of
 from fedbus.data.tables.marks import YES
 from fedbus.data.tables.schema import SPREAD, ClassLabel, QuantityLabel
 from fedbus.data.wording import Note, count_of, listed, quoted

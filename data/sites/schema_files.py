@@ -19,7 +19,7 @@ from fedbus.data.dataset import DatasetManifest, load_dataset
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_limited_text, read_short_text
 from fedbus.data.errors import PreparationError, reading
 from fedbus.data.example_schema import ExampleSchema
-from fedbus.data.tables.label import level_name
+from fedbus.data.tables.levels import level_name
 from fedbus.data.tables.schema import (
     SPREAD,
     CategoryColumn,
@@ -30,7 +30,7 @@ from fedbus.data.tables.schema import (
     SchemaFile,
     names_of,
 )
-from fedbus.data.tables.table import HARMLESS_LENGTH
+from fedbus.data.tables.size_limits import HARMLESS_LENGTH
 from fedbus.data.tokens import BYTES
 
 _HINT = "correct it, or write it with fedbus site schema"

@@ -25,7 +25,8 @@ from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Content, Contents, has_sentences
-from fedbus.data.tables.label import is_quantity, usual_label
+from fedbus.data.tables.label import usual_label
+from fedbus.data.tables.levels import is_quantity
 from fedbus.data.tables.marks import NONE
 from fedbus.data.tables.notation import Decimal, has_unit, is_date, numbers_in
 from fedbus.data.tables.spellings import plain_label

@@ -26,7 +26,8 @@ from fedbus.data.tables.schema import (
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import as_text
 
-NOT_CHOSEN, NOT_WANTED = "not chosen", "not wanted"
+NOT_CHOSEN = "not chosen"
+NOT_WANTED = "not wanted"
 """Reasons to leave out a column because of `--column` or `--without`."""
 _COUNT_NAMES = ("freq", "frequency", "count", "n")
 """Usual names, in lower case, of columns that count the rows that a summary of a table has merged."""

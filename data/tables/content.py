@@ -28,9 +28,13 @@ _MAX_MISTAKES = 10
 """Most distinct words that are mistakes in a column with fewer numbers than that. More are ids, such as `PC 17599`."""
 MANY_ROWS = 20
 """Minimum number of rows to recognise a column of row numbers. In fewer rows, consecutive numbers may be chance."""
+MANY_CLASSES = 20
+"""Number of distinct values above which a column seldom has classes."""
 MIN_SERIES = 32
 """Minimum number of columns that are numbered alike, such as pixel0, pixel1 and so on, to be parts of one thing."""
-CONSTANT, ID, ROW_NUMBER = "the same value in all rows", "an id", "it numbers the rows"
+CONSTANT = "the same value in all rows"
+ID = "an id"
+ROW_NUMBER = "it numbers the rows"
 """Reasons to leave out a column that a model may take all the same."""
 UNIQUE_WORDS = "nearly every row has another word"
 """Reason to leave out a column of names or short texts."""
@@ -45,6 +49,8 @@ _SERIAL_NAME = re.compile(
 )
 _FEW_WORDS = 5
 """Largest number of distinct words that are categories in any table, however short."""
+_PEEKED_TEXTS = 1_000
+"""Distinct cells that are enough to estimate the length of texts."""
 _TEXT_LENGTH = 30
 """Average number of characters above which words that hardly recur are free text."""
 _ID_DISTINCT_SHARE = 0.9
@@ -289,7 +295,7 @@ def has_sentences(cells: Any) -> bool:
     """Return whether the cells of a column are sentences or longer texts, which hardly recur."""
     if not isinstance(cells, Cells) or 2 * len(cells.values) <= cells.filled:
         return False
-    texts = [value for value in cells.values[:_PEEKED_CELLS] if isinstance(value, str)]
+    texts = [value for value in cells.values[:_PEEKED_TEXTS] if isinstance(value, str)]
     return bool(texts) and sum(map(len, texts)) > _TEXT_LENGTH * len(texts) and any(" " in text for text in texts)
 
 

@@ -25,7 +25,8 @@ _CURRENCY = r"(?:[€$£¥]|EUR|USD|GBP|CHF)"
 _BLANKS = " \u00a0\u2009\u202f"
 _AMBIGUOUS_NUMBER = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
 """A number that may have a decimal sign, or one between thousands."""
-DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
+DAY_FIRST = "day-first"
+MONTH_FIRST = "month-first"
 """Values of the option that settles the order of day and month."""
 _DATE = re.compile(
     r"(?P<first>\d{1,4}|[A-Za-z]{3,9})(?P<sign>[-/.]|\.? )(?P<second>\d{1,2}|[A-Za-z]{3,9})(?P<next>[-/.]|,? )"

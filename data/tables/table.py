@@ -10,7 +10,6 @@ from dataclasses import dataclass, field, replace
 from datetime import date, datetime
 from functools import cached_property
 from itertools import compress
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -18,17 +17,14 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
 from fedbus.data.tables.marks import GAPS
+from fedbus.data.tables.size_limits import MAX_SPARSE_COLUMNS as MAX_SPARSE_COLUMNS  # MOVED
+from fedbus.data.tables.size_limits import check_shape as check_shape  # MOVED
+from fedbus.data.tables.size_limits import check_sparse_size as check_sparse_size  # MOVED
 from fedbus.data.tables.spellings import folded, plain
 from fedbus.data.wording import listed, some_of
 
 _MIN_SCORE = 0.6
 """Smallest similarity of a misspelt name to that of a column, so that one letter of three may differ."""
-HARMLESS_LENGTH, LENGTH_PER_BYTE = 1_000_000, 10
-"""Rows, or values in a row, that any file may have, and further ones for each byte. Real data need a bit for each."""
-MAX_SPARSE_COLUMNS = 100_000
-"""Maximum number of columns of a sparse table. Each one is described in the schema."""
-MAX_SPARSE_CELLS = 200_000_000
-"""Maximum number of cells of a sparse table. Its zeros are written out, so a small file can need gigabytes."""
 
 
 @dataclass(frozen=True)
@@ -258,20 +254,6 @@ def join_columns(parts: Sequence[NDArray[Any]]) -> NDArray[Any]:
     return np.concatenate(parts)
 
 
-def check_shape(path: Path, name: str, shape: Sequence[int]) -> None:
-    """Raise TableError if an array has more rows, or more values in a row, than a file of this size can describe.
-
-    Preparing takes time and memory for each of them, even if the array takes none, as with the shape [10**10, 0].
-    """
-    most = HARMLESS_LENGTH + LENGTH_PER_BYTE * path.stat().st_size
-    if max(*shape[:1], math.prod(filter(None, shape[1:])), 0) > most:
-        raise TableError(
-            f"{path}: {name} has the shape {list(shape)}, but a file of this size may have at most {most:,} rows, and "
-            "as many values in a row",
-            hint="if the shape is right, save the data without compression",
-        )
-
-
 def as_column(cells: Sequence[Any]) -> NDArray[Any]:
     """Return typed cells as an array of numbers, truth values or dates if all are, and else as an array of objects.
 
@@ -332,13 +314,3 @@ def _frame_column(series: Any) -> NDArray[Any]:
     # A column of pandas may have several kinds of gaps. Those of polars are None already.
     missing = series.isna() if hasattr(series, "isna") else series.is_null()
     return as_column([None if gap else cell for cell, gap in zip(series.to_list(), missing, strict=True)])
-
-
-def check_sparse_size(source: str, rows: int, columns: int) -> None:
-    """Raise TableError if a table is too large with its zeros written out."""
-    if columns > MAX_SPARSE_COLUMNS or rows * columns > MAX_SPARSE_CELLS:
-        raise TableError(
-            f"{source} has {rows:,} rows of {columns:,} columns; the maximum is {MAX_SPARSE_COLUMNS:,} columns and "
-            f"{MAX_SPARSE_CELLS:,} cells, including zeros",
-            hint="keep the most useful columns, or fewer rows",
-        )

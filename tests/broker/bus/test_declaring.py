@@ -14,7 +14,8 @@ from fedbus.bus.errors import FedbusError, MalformedEventError, PermissionDenied
 from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.envelope import new_event, parse_event
-from fedbus.bus.schemas.payload import BULK, OPERATOR, Document, Payload, Token, new_role, roles
+from fedbus.bus.schemas.object_references import BULK, Document
+from fedbus.bus.schemas.payload import OPERATOR, Payload, Token, new_role, roles
 from fedbus.bus.schemas.subjects import event_subject, events_of, events_of_type
 from fedbus.bus.schemas.values import Frozen, Name, Ref
 from tests.unit.bus.declarations import temporary_declarations

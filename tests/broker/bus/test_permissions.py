@@ -24,7 +24,8 @@ from fedbus.bus.schemas.payload import GC, OPERATOR, payloads, roles
 from fedbus.bus.schemas.subjects import DlqSubject, event_subject, events_of, live_subject
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.stream.event_reader import EventReader
-from fedbus.bus.workers.worker import RetryConsumer, read_event_at, work
+from fedbus.bus.workers.retry_requests import RetryConsumer, read_event_at
+from fedbus.bus.workers.worker import work
 from tests.broker.bus.conftest import failed, nats_client
 from tests.builders import subject_example
 from tests.conftest import wait_for

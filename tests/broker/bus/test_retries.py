@@ -24,7 +24,8 @@ from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.bus.stream.dead_letter_index import count_open
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.workers.consumer import PullConsumer
-from fedbus.bus.workers.worker import DeadLetterMalformedError, DeadLetterUnclaimedError, RetryConsumer, work
+from fedbus.bus.workers.retry_requests import DeadLetterMalformedError, DeadLetterUnclaimedError, RetryConsumer
+from fedbus.bus.workers.worker import work
 from tests.broker.bus.conftest import failed
 from tests.broker.commands import run_command
 from tests.conftest import wait_for

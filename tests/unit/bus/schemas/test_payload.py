@@ -9,10 +9,9 @@ import pytest
 from pydantic import BaseModel
 
 from fedbus.bus.schemas.envelope import new_event
+from fedbus.bus.schemas.object_references import BULK, Document, references
 from fedbus.bus.schemas.payload import (
-    BULK,
     EVERY_ROLE,
-    Document,
     Live,
     Payload,
     Token,
@@ -20,7 +19,6 @@ from fedbus.bus.schemas.payload import (
     messages_of,
     new_role,
     payloads,
-    references,
 )
 from fedbus.bus.schemas.subjects import address, filter_of
 from fedbus.bus.schemas.values import Name, Ref

@@ -1,0 +1,163 @@
+"""Read the response of an OpenAI-compatible server to a request for labels.
+
+The result is an answer for each image, or a diagnosis from which the labeller decides whether to ask again with fewer
+images or more tokens.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Annotated, Any, Literal
+
+from pydantic import BaseModel, BeforeValidator, ValidationError
+
+from fedbus.agents.labeller.prompt import MalformedReply, Prompt
+from fedbus.bus.schemas.problems import describe_error
+
+_MOST_TOKENS = 100_000_000
+"""Larger token counts are errors of the server, because no model accepts a request of that size."""
+_SAMPLE = 160
+"""Characters of an unreadable reply that the error message quotes, enough to recognise the kind of text."""
+
+
+@dataclass(frozen=True)
+class Reply:
+    """Result of one request: an answer for each image or the reason why the answers are missing, and the tokens used.
+
+    Attributes:
+        failure: ``refused``: the provider refuses the images. ``failed``: the reply cannot be read. ``too_many``: a
+            request with fewer images may succeed. Empty if there are answers.
+        problem: the reason why a reply cannot be read, with the start of its text.
+        fewer_may_help: whether a smaller request might get a readable reply.
+        not_json: whether the reply is complete and has no JSON.
+        is_reasoning: whether reasoning used up the token limit before the answer was complete.
+        has_raised_limit: whether ``LabelApi`` has raised the token limit for that reason, so that a retry may help.
+        cached_tokens: those of the prompt tokens that the provider read from its cache.
+    """
+
+    answers: tuple[str, ...] | None
+    failure: Literal["", "refused", "failed", "too_many"]
+    prompt_tokens: int = 0
+    completion_tokens: int = 0
+    problem: str = ""
+    fewer_may_help: bool = False
+    not_json: bool = False
+    is_reasoning: bool = False
+    has_raised_limit: bool = False
+    cached_tokens: int = 0
+
+
+class NoReply(Exception):
+    """The response is not a chat completion, or did not arrive in time.
+
+    Attributes:
+        reason: ``late``: the request timed out. ``page``: the response is a web page, for example of a proxy.
+    """
+
+    def __init__(self, message: str, reason: Literal["", "late", "page"] = "") -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+class _Message(BaseModel):
+    content: str | None = None
+    refusal: str | None = None
+
+
+class _Choice(BaseModel):
+    message: _Message
+    finish_reason: str | None = None
+
+
+def _count(value: Any) -> int:
+    """Return a number of tokens, or 0 for an invalid value."""
+    return value if type(value) is int and 0 <= value <= _MOST_TOKENS else 0
+
+
+_Tokens = Annotated[int, BeforeValidator(_count)]
+
+
+class _Details(BaseModel):
+    reasoning_tokens: _Tokens = 0
+    cached_tokens: _Tokens = 0
+
+
+def _object(value: Any) -> Any:
+    """Return a JSON object, or an empty one for any other value."""
+    return value if isinstance(value, dict) else {}
+
+
+class _Usage(BaseModel):
+    prompt_tokens: _Tokens = 0
+    completion_tokens: _Tokens = 0
+    prompt_tokens_details: Annotated[_Details, BeforeValidator(_object)] = _Details()
+    completion_tokens_details: Annotated[_Details, BeforeValidator(_object)] = _Details()
+
+
+class _Completion(BaseModel):
+    """The fields of a chat completion that are read here. Compatible servers differ in the others."""
+
+    choices: list[_Choice]
+    usage: Annotated[_Usage, BeforeValidator(_object)] = _Usage()
+
+
+def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
+    """Parse the body of a response about a number of images.
+
+    Raises:
+        NoReply: the body is not a chat completion.
+    """
+    try:
+        completion = _Completion.model_validate_json(content)
+    except ValidationError as error:
+        if is_web_page(content):
+            raise NoReply("a web page came back", "page") from None
+        if text := _error_text(content):
+            raise NoReply(f"an error came back: {text}") from None
+        raise NoReply(f"the response is not a chat completion: {describe_error(error)}") from None
+    usage = completion.usage
+    tokens = (usage.prompt_tokens, usage.completion_tokens)
+    cached = usage.prompt_tokens_details.cached_tokens
+    choice = completion.choices[0] if completion.choices else _Choice(message=_Message())
+    if choice.message.refusal or choice.finish_reason == "content_filter":
+        return Reply(None, "refused", *tokens, cached_tokens=cached)
+    text = choice.message.content or ""
+    try:
+        return Reply(tuple(prompt.read(text, images)), "", *tokens, cached_tokens=cached)
+    except MalformedReply as error:
+        is_cut = choice.finish_reason == "length"
+        is_reasoning = is_cut and _is_reasoning(text, usage.completion_tokens_details.reasoning_tokens)
+        reason = f"{error}{', cut off at its limit of tokens' if is_cut else ''}"
+        return Reply(
+            None,
+            "failed",
+            *tokens,
+            cached_tokens=cached,
+            problem=f"{reason}: {text[:_SAMPLE]!r}",
+            fewer_may_help=is_cut or error.incomplete,
+            not_json=not (is_cut or error.incomplete),
+            is_reasoning=is_reasoning,
+        )
+
+
+def is_web_page(content: bytes) -> bool:
+    """Return whether the body of a response is HTML."""
+    return content.lstrip().lower().startswith((b"<!doctype html", b"<html"))
+
+
+def _error_text(content: bytes) -> str:
+    """Return the error that some servers send with status 200, or an empty string."""
+    try:
+        body = json.loads(content)
+    except (ValueError, RecursionError):
+        return ""
+    error = body.get("error") if isinstance(body, dict) else None
+    if isinstance(error, dict):
+        error = error.get("message") or json.dumps(error, ensure_ascii=False)
+    return error if isinstance(error, str) else ""
+
+
+def _is_reasoning(text: str, reasoning_tokens: int) -> bool:
+    """Return whether a truncated reply ended within its reasoning, which some servers leave in the text."""
+    return reasoning_tokens > 0 or not text.strip() or ("<think>" in text and "</think>" not in text)

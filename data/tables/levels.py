@@ -1,0 +1,61 @@
+"""Represent a numeric label, such as a price, by a limited number of levels.
+
+Datasets and events store each label as the index of a class. So a quantity is rounded to the nearest of its levels,
+which are stored as classes whose names are numbers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.tables.content import MANY_CLASSES, Content
+
+MAX_LEVELS = 1_000
+"""Maximum number of levels of a quantity. The steps between them are far smaller than a model's error."""
+_MOSTLY_DISTINCT = 0.8
+"""Share of distinct numbers above which a short table's label is a quantity. Classes would recur even there."""
+_ROWS_PER_CLASS = 10
+"""Rows for each distinct number below which a label with many of them is a quantity."""
+
+
+def is_quantity(content: Content) -> bool:
+    """Return whether a numeric label is a quantity to estimate, rather than a set of classes.
+
+    Evidence: its numbers seldom recur, or it has many and some are fractions.
+    Limits: it misses whole amounts that recur often, such as ages in a long table. `checks/amounts.py` warns of those.
+    """
+    if content.kind != "number" or content.numbers.ndim > 1 or content.filled < _ROWS_PER_CLASS:
+        return False
+    if content.distinct <= MANY_CLASSES:
+        return content.distinct > _MOSTLY_DISTINCT * content.filled
+    return content.filled < _ROWS_PER_CLASS * content.distinct or content.has_fractions
+
+
+def levels_of(quantities: NDArray[np.float64]) -> tuple[float, ...]:
+    """Return the levels that a dataset distinguishes: the distinct quantities, or quantiles if there are too many.
+
+    Levels have nine digits, like their names.
+    """
+    levels = np.unique(quantities)
+    if len(levels) > MAX_LEVELS:
+        levels = np.quantile(quantities, np.linspace(0, 1, MAX_LEVELS))
+    return tuple(sorted({float(level_name(level)) for level in levels.tolist()}))
+
+
+def level_name(level: float) -> str:
+    """Return the class name of a level."""
+    return f"{level:.9g}"
+
+
+def nearest_levels(quantities: NDArray[np.float64], levels: Sequence[float]) -> list[str]:
+    """Return the name of the level nearest to each quantity."""
+    values = np.array(levels)
+    above = np.searchsorted(values, quantities).clip(1, max(1, len(values) - 1))
+    below = above - 1
+    above = above.clip(max=len(values) - 1)
+    nearest = np.where(quantities - values[below] <= values[above] - quantities, below, above)
+    names = [level_name(level) for level in levels]
+    return [names[index] for index in nearest.tolist()]

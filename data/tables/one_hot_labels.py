@@ -1,0 +1,64 @@
+"""Read a label that has one column for each class, with a 1 in the column of the row's class.
+
+`class_columns` recognises such columns, so that messages can propose `--label cat+dog+fox`. `with_joined_label` applies
+that option.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+
+from fedbus.data.errors import TableError
+from fedbus.data.tables.content import Content, Contents
+from fedbus.data.tables.notation import Notation
+from fedbus.data.tables.table import Table, object_column
+from fedbus.data.wording import OTHER_DATA
+
+
+def is_flag(content: Content) -> bool:
+    """Return whether each row of a column has 0 or 1, or yes or no."""
+    numbers = content.numbers
+    return content.kind != "words" and numbers.ndim == 1 and bool(((numbers == 0) | (numbers == 1)).all())
+
+
+def class_columns(contents: Mapping[str, Content], names: Sequence[str], member: str) -> list[str]:
+    """Return adjacent columns around `member` of which each row marks exactly one, or nothing if there are none."""
+    for first in range(names.index(member), -1, -1):
+        if not is_flag(contents[names[first]]):
+            break
+        marks = np.zeros(contents[member].rows)
+        group = []
+        for name in names[first:]:
+            if not is_flag(contents[name]) or (marks + contents[name].numbers).max() > 1:
+                break
+            marks += contents[name].numbers
+            group.append(name)
+        if marks.all() and len(group) > 1 and member in group:
+            return group
+    return []
+
+
+def with_joined_label(table: Table, label: str | None) -> Table:
+    """Replace the columns of a label such as `cat+dog+fox` by one that names the marked column of each row.
+
+    Any other label changes nothing. Raises TableError if a column is missing, or if a row marks several.
+    """
+    names = (label or "").split("+")
+    if label is None or label in table.columns or table.columns.keys().isdisjoint(names):
+        return table
+    contents = Contents(table, Notation())
+    for name in names:
+        table.column(name, "--label")
+        if not is_flag(contents[name]):
+            raise TableError(f"{table.source}: {name} has other values than 0 and 1", hint="correct --label")
+    marks = np.column_stack([contents[name].numbers for name in names])
+    if several := np.count_nonzero(marks.sum(axis=1) > 1):
+        raise TableError(
+            f"{several:,} rows of {table.source} have several labels, but in fedbus an example has one",
+            hint=f"train for one column at a time, or see {OTHER_DATA}",
+        )
+    labels = np.where(marks.any(axis=1), object_column(names)[marks.argmax(axis=1)], "")
+    others = {name: cells for name, cells in table.columns.items() if name not in names}
+    return table.with_columns({**others, label: labels})
