@@ -6,7 +6,7 @@
  * gateway.
  */
 import type { FunctionComponent } from 'preact';
-import { type ClientLine, GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
+import { type ClientLine, type GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
 import { feedsInTurn, RunFeed } from '../gateway/feed';
 import { openObjectCache } from '../objects/cache';
 import { ObjectStore } from '../objects/store';

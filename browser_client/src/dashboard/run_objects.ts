@@ -5,7 +5,7 @@ import { keptRounds } from '../runs/best';
 import { type ClassResults, parseDetails } from '../runs/details';
 import type { RunStart } from '../runs/settings_table';
 import { optional, parseJson } from '../schemas/checks';
-import { Manifest } from '../schemas/generated/manifest';
+import type { Manifest } from '../schemas/generated/manifest';
 import { RunDataset, Scaling, TableSchema } from '../schemas/generated/tables';
 import { parseManifest } from '../training/manifest';
 import { useModel } from './context';

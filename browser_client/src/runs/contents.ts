@@ -9,7 +9,7 @@
  * Mirrors agents/core/views/contents.py.
  */
 import { DEFAULT_KIND } from '../schemas/generated/constants';
-import { RunLine } from '../schemas/generated/gateway';
+import type { RunLine } from '../schemas/generated/gateway';
 import { CLASSIFIER_TRAITS, TRAITS } from '../schemas/generated/measures';
 import type { DataOf } from './entry';
 

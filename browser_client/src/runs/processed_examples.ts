@@ -1,5 +1,5 @@
 /** Works out from a run's settings which examples its training processes, with all epochs and augmented copies. */
-import { Progress } from '../schemas/generated/events';
+import type { Progress } from '../schemas/generated/events';
 import { flatten, isForImages, type RunStart } from './settings_table';
 
 /**

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { displayName } from '../../runs/details';
 import { record } from '../../schemas/checks';
-import { Manifest } from '../../schemas/generated/manifest';
+import type { Manifest } from '../../schemas/generated/manifest';
 import { messageOf } from '../../training/engine';
 import { useDroppedFiles, useModel } from '../context';
 import { byteSize, counted, modelText, percent, quantity, shortList } from '../format';

@@ -5,7 +5,7 @@
  * all of them, or `without` lists the columns to leave out of the gateway's own choice.
  */
 
-import { DataSummary, NOT_WANTED } from '../../schemas/generated/uploads';
+import { type DataSummary, NOT_WANTED } from '../../schemas/generated/uploads';
 import type { Options } from './upload';
 
 /** The options that can be given several times. */

@@ -2,7 +2,7 @@
  * Chooses the options that the form offers for reading uploaded data, such as the label column or the decimal sign.
  * They depend on the gateway's summary of the data. options.tsx draws them.
  */
-import { DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
+import { type DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
 
 export interface OptionField {
   /** Name of the option in the gateway. */

@@ -3,7 +3,7 @@
  * has understood, and the model that it has built. prepared_data.ts loads that state.
  */
 import type { JSX } from 'preact';
-import { DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
+import { type DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
 import { useModel } from '../context';
 import { capital, counted, quantity } from '../format';
 import { Banner, Bar, Card, ExternalText, Problem, Warning } from '../parts/elements';

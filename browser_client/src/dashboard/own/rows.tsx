@@ -4,14 +4,14 @@
 
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
-import { Scaling, TableSchema } from '../../schemas/generated/tables';
+import type { Scaling, TableSchema } from '../../schemas/generated/tables';
 import { type Column, encodeRows, isRequired } from '../../tables/encode';
 import { nearest } from '../../training/levels';
 import { writeVectors } from '../../training/shards';
 import { useModel } from '../context';
 import type { OpenRun } from '../model';
 import { ExternalText, FileButton } from '../parts/elements';
-import { OwnList, type Row } from './examples';
+import type { OwnList, Row } from './examples';
 import { OwnTraining } from './training';
 
 interface RowsProps {

@@ -4,7 +4,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { BYTES, TOKENIZER } from '../../schemas/generated/constants';
-import { Manifest, TextClassifierSpec } from '../../schemas/generated/manifest';
+import type { Manifest, TextClassifierSpec } from '../../schemas/generated/manifest';
 import { decodeFile } from '../../texts/decode';
 import { encodeBytes, encoderOf, encodeTexts } from '../../texts/encode';
 import { writeTokens } from '../../training/shards';
@@ -13,7 +13,7 @@ import { shortList } from '../format';
 import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
 import { FileButton, Problem } from '../parts/elements';
-import { OwnList } from './examples';
+import type { OwnList } from './examples';
 import { MAX_LISTED_CLASSES, OwnTraining } from './training';
 
 /** Write a text, or add a file with a text in each line. */

@@ -10,7 +10,7 @@ import type { Offer } from '../../privacy/offer';
 import { explain } from '../../privacy/wording';
 import { useModel } from '../context';
 import { nounFor } from '../format';
-import { Model } from '../model';
+import type { Model } from '../model';
 import { Demands, Obstacle } from './demands';
 import { Card } from './elements';
 import { FoldingCard } from './folding_card';

@@ -4,7 +4,7 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { shortDigest } from '../../runs/settings_table';
-import { Ref } from '../../schemas/generated/protocol';
+import type { Ref } from '../../schemas/generated/protocol';
 import { messageOf } from '../../training/engine';
 import { byteSize } from '../format';
 import type { OpenRun } from '../model';

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { type ListedContents, listedContents, traitsOf } from '../../runs/contents';
 import { displayName } from '../../runs/details';
 import { NO_LAST_ROUND } from '../../schemas/generated/events';
-import { RunLine } from '../../schemas/generated/gateway';
+import type { RunLine } from '../../schemas/generated/gateway';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { counted, quantity, roundName, shortList } from '../format';

@@ -4,7 +4,7 @@
  */
 import type { JSX } from 'preact';
 import { WITHHELD } from '../../schemas/generated/events';
-import { SiteState } from '../../schemas/generated/gateway';
+import type { SiteState } from '../../schemas/generated/gateway';
 import { useModel } from '../context';
 import { asSentence, quantity } from '../format';
 import type { OpenRun } from '../model';

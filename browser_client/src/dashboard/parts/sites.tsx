@@ -10,7 +10,7 @@ import { isMoreBetter } from '../../runs/criterion';
 import { owedBy, problemOf, type RealUser, userCurves } from '../../runs/real_users';
 import type { TaskView } from '../../runs/round_view';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
-import { UserEvaluated } from '../../schemas/generated/events';
+import type { UserEvaluated } from '../../schemas/generated/events';
 import { useRunName } from '../context';
 import { asSentence, capital, counted, quantity, roundName } from '../format';
 import { criteriaOf, metricBy, reportedCriteria } from '../metric';

@@ -5,7 +5,7 @@ import { hasBestRound } from '../../runs/contents';
 import { valueIn } from '../../runs/criterion';
 import type { RoundView } from '../../runs/round_view';
 import { ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
-import { Score } from '../../schemas/generated/events';
+import type { Score } from '../../schemas/generated/events';
 import { useRunName } from '../context';
 import { capital, roundName, roundRange } from '../format';
 import { metricBy, thingsOf } from '../metric';
