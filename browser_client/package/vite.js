@@ -1,4 +1,4 @@
-/** The plugin for sites that are built with Vite. */
+/** The plugin for websites that are built with Vite. */
 
 /** How client.js names a file of the engines. Vite copies every file that is named in this way. */
 const ENGINE_FILE = /new URL\([`'"]\.\/(ort[\w.-]+)[`'"],\s*import\.meta\.url\)/g;

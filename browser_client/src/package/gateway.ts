@@ -22,6 +22,7 @@ import { ClientInfo, Receipt, SharedModel } from '../schemas/generated/gateway';
 import { Ref, SignedStatement } from '../schemas/generated/protocol';
 import { isFullAddress, reachableUrl } from './address';
 import { FedbusError } from './errors';
+import { type Agreement, agreementFor, type OwnKind } from './offer';
 import { onlyOf } from './only_run';
 import type { RunSource } from './worker/messages';
 
@@ -119,6 +120,11 @@ export class Gateway {
       return !line.has_visitors || only !== undefined;
     });
     return { open, only, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
+  }
+
+  /** Return what the visitor has to agree to for these runs, as `agreementFor` describes. */
+  agreement(open: readonly RunLine[], own: OwnKind | null): Promise<Agreement | null> {
+    return agreementFor(this, open, own);
   }
 
   #get<T>(path: string, check: Check<T>, token = this.token): Promise<T> {

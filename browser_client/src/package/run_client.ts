@@ -15,7 +15,7 @@ import { engineSettings, fileMissing, makeWorker } from './env';
 import { FedbusError } from './errors';
 import { Gateway, onlyRun, type Survey } from './gateway';
 import { IDLE } from './idle';
-import { type Agreement, agreementFor, type OwnKind } from './offer';
+import type { Agreement, OwnKind } from './offer';
 import { labelled } from './sendable';
 import type { Visit, VisitState } from './visit';
 import type { Visitor } from './visitor/visitor';
@@ -120,7 +120,7 @@ export class Client {
       const survey = await this.#surveyForAnswer();
       const visitor = await this.#visitorOf(survey);
       if (survey.isOver) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
-      const { noun, keepables } = await convertForRun('convertEach', sent, this.#gateway(), onlyRun(survey));
+      const { noun, each: keepables } = await convertForRun('convertEach', sent, this.#gateway(), onlyRun(survey));
       const isKept = await visitor.add(noun, keepables, survey.open);
       if (!isKept) return false;
       // A client that has started before the run is waiting for tasks with the server's examples.
@@ -167,7 +167,7 @@ export class Client {
     const converted = await convertForRun('convert', sent, gateway, line);
     const own = { ...converted, run: line.run };
     // This throws if the run is too weak for own examples.
-    await agreementFor(gateway, [line], own);
+    await gateway.agreement([line], own);
     return own;
   }
 
@@ -181,7 +181,6 @@ export class Client {
     const { Visitor } = await import('./visitor/visitor').catch(() => Promise.reject(fileMissing('client-visitor.js')));
     const owner = {
       FedbusError,
-      agreementFor,
       downloadedArtifacts,
       gateway: this.#gateway(),
       settings: { ...engineSettings(this.#options.device), makeWorker },
@@ -242,7 +241,7 @@ export class Client {
       if (survey.isOver) return this.#end('finished');
 
       // 2. Get the terms. A protected run has none until its helpers have signed them.
-      const agreement = await within(agreementFor(gateway, survey.open, own));
+      const agreement = await within(gateway.agreement(survey.open, own));
       if (agreement === null) {
         this.#set({ phase: 'waiting' });
         await within(sleep(POLL_MS));

@@ -15,7 +15,7 @@ import { joinShards } from '../../training/shards';
 import type { ClientOptions, Offer, Phase, VisitorState } from '../api';
 import type { FedbusError } from '../errors';
 import type { Gateway, RunLine, Survey } from '../gateway';
-import type { Agreement, agreementFor } from '../offer';
+import type { Agreement } from '../offer';
 import { secretName, type Settings, Visit, type VisitListeners, type VisitState } from '../visit';
 import type { Keepable } from '../worker/messages';
 import { consentState } from './consent_state';
@@ -37,11 +37,8 @@ const QUIET_POLLS = 5;
 
 /** The `Client` that has created the `Visitor`. It reaches the page through `ask`, `show` and `fail`. */
 interface Owner {
-  /**
-   * Passed in like the next two, because importing client.js would hang a bundled page with a top-level `await add`.
-   */
+  /** An import of client.js would never end in a bundled page that awaits `add` at its top level. */
   readonly FedbusError: typeof FedbusError;
-  readonly agreementFor: typeof agreementFor;
   readonly downloadedArtifacts: ReadonlySet<string>;
   readonly gateway: Gateway;
   readonly settings: Settings;
@@ -149,11 +146,11 @@ export class Visitor {
 
   /** Return what the visitor has to agree to. Throws FedbusError if the run takes no answers now. */
   async #agreement(noun: string, open: readonly RunLine[]): Promise<Agreement> {
-    const { gateway, agreementFor, FedbusError } = this.owner;
+    const { gateway, FedbusError } = this.owner;
     const { run, started_at } = this.#run;
     const line = open.find((line) => line.run === run && line.started_at === started_at);
     if (line === undefined) throw new FedbusError('no_run', `the run ${run} is over`);
-    const asked = await agreementFor(gateway, [line], { run, noun });
+    const asked = await gateway.agreement([line], { run, noun });
     if (asked === null) throw new FedbusError('no_run', `the run ${run} waits for its helpers`);
     return { ...asked, offer: offerFor(asked, this.#rule.sendsClassSums) };
   }

@@ -133,7 +133,7 @@ export class LocalModel {
   }
 
   /** Convert examples so that the browser can keep and delete each one. */
-  async convertEach(request: ConvertRequest, call: Call): Promise<{ noun: string; keepables: Keepable[] }> {
+  async convertEach(request: ConvertRequest, call: Call): Promise<{ noun: string; each: Keepable[] }> {
     if (request.examples.some((example) => typeof example === 'string' && example.trim() === '')) {
       throw new InputError('examples', 'a text is empty', 'Type some words first.');
     }
@@ -143,6 +143,6 @@ export class LocalModel {
       const content = { shard, example: await smallCopy(request.examples[index]!) };
       keepables.push({ id: await sha256Hex(shard), label: names[index]!, index: labels[index]!, content });
     }
-    return { noun, keepables };
+    return { noun, each: keepables };
   }
 }
