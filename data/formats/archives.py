@@ -13,7 +13,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path, PurePosixPath, PureWindowsPath
-from typing import IO
+from typing import IO, NamedTuple
 
 from fedbus.data.compression import MAX_RATIO
 from fedbus.data.errors import ArchiveError
@@ -28,7 +28,8 @@ HARMLESS_BYTES = 100_000_000
 """Unpacked bytes up to which the ratio is not checked, because every disk has room for them."""
 _BLOCK_BYTES = 1 << 20
 """Bytes that are unpacked at a time."""
-_IS_UTF8, _IS_ENCRYPTED = 0x800, 0x1
+_IS_UTF8 = 0x800
+_IS_ENCRYPTED = 0x1
 """Bits of an entry's flags (PKWARE's APPNOTE, section 4.4.4)."""
 _READ_ERRORS = (
     zipfile.BadZipFile,
@@ -42,8 +43,21 @@ _READ_ERRORS = (
 _TAR_ENDINGS = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz")
 _UNPACK_HINT = "unpack it yourself, and use the folder"
 
-_PackedFile = tuple[str, IO[bytes] | None, float, float]
-"""Name of an entry, its content unless it is a link or a device, the share before it, and that of each of its bytes."""
+
+class _Entry(NamedTuple):
+    """An entry of an archive, other than a folder.
+
+    Attributes:
+        name: its path in the archive, which has not been checked yet.
+        content: its unpacked bytes, or `None` for a link or a device.
+        share_before: the share of the archive that precedes it, for the progress bar.
+        share_per_byte: the share that each of its bytes adds, if that is known.
+    """
+
+    name: str
+    content: IO[bytes] | None
+    share_before: float = 0
+    share_per_byte: float = 0
 
 
 @dataclass(frozen=True)
@@ -84,19 +98,22 @@ def unpack(archive: Path, folder: Path, *, progress: Progress = lambda step, don
 def _unpack(archive: Path, folder: Path, progress: Progress) -> Unpacked:
     name = printable(archive.name)
     read = _tar_entries if name.lower().endswith(_TAR_ENDINGS) else _zip_entries
-    left_out, has_files = [], False
+    left_out = []
+    has_files = False
     try:
         with closing(read(archive, name)) as entries:
-            for entry, packed, share, step in entries:
-                if packed is None:
-                    left_out.append(entry)
+            for entry in entries:
+                if entry.content is None:
+                    left_out.append(entry.name)
                     continue
-                target, has_files = folder / _path_of(entry, name), True
+                has_files = True
+                target = folder / _path_of(entry.name, name)
                 _make_parent(target, name)
                 with target.open("wb") as unpacked:
-                    while block := packed.read(_BLOCK_BYTES):
+                    while block := entry.content.read(_BLOCK_BYTES):
                         unpacked.write(block)
-                        progress("unpacking", round(100 * min(1, share + step * packed.tell())), 100)
+                        share = entry.share_before + entry.share_per_byte * entry.content.tell()
+                        progress("unpacking", round(100 * min(1, share)), 100)
     except NotImplementedError as error:
         raise ArchiveError(
             f"{name} is packed in a way that fedbus cannot read: {error}",
@@ -117,22 +134,25 @@ def content_of(folder: Path) -> Path:
     Hidden files and the folder that macOS adds to archives are ignored. A folder of files in a folder is kept, because
     its name may be their class.
     """
-    while len(inside := _visible(folder)) == 1:
+    while True:
+        inside = _visible(folder)
+        if len(inside) != 1:
+            return folder
         only = inside[0]
         if only.is_file():
             return only
         below = _visible(only)
         if len(below) != 1 and not any(path.is_dir() for path in below):
-            break
+            return folder
         folder = only
-    return folder
 
 
 def _visible(folder: Path) -> list[Path]:
-    return [path for path in folder.iterdir() if not path.name.startswith(".") and path.name != "__MACOSX"]
+    paths = (path for path in folder.iterdir() if not path.name.startswith("."))
+    return [path for path in paths if path.name != "__MACOSX"]
 
 
-def _zip_entries(archive: Path, name: str) -> Generator[_PackedFile]:
+def _zip_entries(archive: Path, name: str) -> Generator[_Entry]:
     """Yield the entries of a ZIP file, after checking all of them. `zipfile` unpacks no more than they declare."""
     with zipfile.ZipFile(archive) as opened:
         entries = [entry for entry in opened.infolist() if not _is_folder(entry)]
@@ -141,18 +161,20 @@ def _zip_entries(archive: Path, name: str) -> Generator[_PackedFile]:
             if entry.flag_bits & _IS_ENCRYPTED:
                 raise ArchiveError(f"{name} is protected by a password", hint=_UNPACK_HINT)
             _path_of(_name_of(entry), name)
-        total, done = sum(entry.file_size for entry in files), 0
+        total = sum(entry.file_size for entry in files)
         _check_size(name, len(files), total, sum(entry.compress_size for entry in files))
-        yield from ((_name_of(entry), None, 0, 0) for entry in entries if not _is_file(entry))
+        yield from (_Entry(_name_of(entry), content=None) for entry in entries if not _is_file(entry))
+        done = 0
         for entry in files:
             with opened.open(entry) as packed:
-                yield _name_of(entry), packed, done / max(1, total), 1 / max(1, total)
+                yield _Entry(_name_of(entry), packed, done / max(1, total), 1 / max(1, total))
             done += entry.file_size
 
 
-def _tar_entries(archive: Path, name: str) -> Generator[_PackedFile]:
+def _tar_entries(archive: Path, name: str) -> Generator[_Entry]:
     """Yield the entries of a tar file. It has no directory, so the limits are checked before each entry."""
-    size, total = archive.stat().st_size, 0
+    size = archive.stat().st_size
+    total = 0
     with archive.open("rb") as stream, tarfile.open(fileobj=stream) as opened:
         for count, entry in enumerate(opened, 1):
             total += max(0, entry.size)
@@ -160,19 +182,20 @@ def _tar_entries(archive: Path, name: str) -> Generator[_PackedFile]:
             if entry.islnk():
                 raise ArchiveError(f"{name} has hard links, such as {quoted(printable(entry.name))}", hint=_UNPACK_HINT)
             if not entry.isdir():
-                yield entry.name, opened.extractfile(entry) if entry.isfile() else None, stream.tell() / size, 0
+                content = opened.extractfile(entry) if entry.isfile() else None
+                yield _Entry(entry.name, content, share_before=stream.tell() / size)
         # The checksum of a compressed file follows the last entry. Anything but zeros there is a damaged header.
         if opened.fileobj is not None and any(opened.fileobj.read(_BLOCK_BYTES)):
             raise tarfile.ReadError("an entry cannot be read")
 
 
-def _check_size(name: str, count: int, total: int, packed: int, some: str = "") -> None:
-    """Raise ArchiveError if `count` files with `total` bytes exceed a limit. `some` precedes these numbers."""
+def _check_size(name: str, count: int, total: int, packed: int, qualifier: str = "") -> None:
+    """Raise ArchiveError if `count` files with `total` bytes exceed a limit. `qualifier` precedes these numbers."""
     if count > MAX_FILES:
-        raise ArchiveError(f"{name} has {some}{count:,} files; at most {MAX_FILES:,} are allowed")
+        raise ArchiveError(f"{name} has {qualifier}{count:,} files; at most {MAX_FILES:,} are allowed")
     if total > MAX_BYTES:
         raise ArchiveError(
-            f"{name} has {some}{size_text(total)} when unpacked; at most {size_text(MAX_BYTES)} are allowed"
+            f"{name} has {qualifier}{size_text(total)} when unpacked; at most {size_text(MAX_BYTES)} are allowed"
         )
     if total > HARMLESS_BYTES and total > MAX_RATIO * packed:
         raise ArchiveError(

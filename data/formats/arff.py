@@ -1,4 +1,14 @@
-"""Read tables in ARFF, the text format of Weka, OpenML and KEEL."""
+"""Read tables in ARFF, the text format of Weka, OpenML and KEEL. Its columns are called attributes:
+
+    @relation weather
+    @attribute temperature numeric
+    @attribute play {yes, no}      % a nominal attribute lists its values
+    @data
+    21.5, yes                      % a dense row
+    {1 no}                         % a sparse row has pairs of an index and a value
+
+A question mark stands for a missing value.
+"""
 
 from __future__ import annotations
 
@@ -46,18 +56,17 @@ def read_arff(source: str, text: str) -> Table:
         raise incomplete_table_error(source, "rows below @data")
     check_sparse_size(source, len(rows), len(attributes))
     # A sparse row leaves out zeros, and the first value of nominal attributes.
-    cells = np.tile(np.array([(*values, "0")[0] for _, values in attributes], object), (len(rows), 1))
+    defaults = [values[0] if values else "0" for _, values in attributes]
+    cells = np.tile(np.array(defaults, object), (len(rows), 1))
     allowed = {index: {*values, ""} for index, (_, values) in enumerate(attributes) if values}
     for row, (number, line) in zip(cells, rows, strict=True):
         try:
-            found = _row(_WEIGHT.sub("", line), len(attributes))
-            for index, cell in found.items() if allowed else ():
-                if index in allowed and cell not in allowed[index]:
-                    name, values = attributes[index]
-                    raise ValueError(f"{name} is {quoted(cell)}, but the header declares only {listed(values)}")
+            row_cells = _row(_WEIGHT.sub("", line), len(attributes))
+            if allowed:
+                _check_nominal(row_cells, allowed, attributes)
         except ValueError as error:
             raise TableError(f"{source}, row {number}: {error}", hint="correct the row or the header") from None
-        row[list(found)] = list(found.values())
+        row[list(row_cells)] = list(row_cells.values())
     return Table(
         source,
         {name: cells[:, index] for index, (name, _) in enumerate(attributes)},
@@ -68,11 +77,21 @@ def read_arff(source: str, text: str) -> Table:
     )
 
 
+def _check_nominal(cells: dict[int, str], allowed: dict[int, set[str]], attributes: list[_Attribute]) -> None:
+    """Raise ValueError if a cell of a nominal attribute has a value that the header does not declare."""
+    for index, cell in cells.items():
+        if index in allowed and cell not in allowed[index]:
+            name, values = attributes[index]
+            raise ValueError(f"{name} is {quoted(cell)}, but the header declares only {listed(values)}")
+
+
 def _lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield the lines that are not empty with their numbers, without comments."""
     for number, line in enumerate(text.split("\n"), 1):
-        before = _BEFORE_COMMENT.match(line) if "%" in line else None
-        if content := (before[0] if before else line).strip():
+        if "%" in line:
+            before_comment = _BEFORE_COMMENT.match(line)
+            line = before_comment[0] if before_comment else line
+        if content := line.strip():
             yield number, content
 
 
@@ -88,20 +107,32 @@ def _read_header(source: str, lines: Iterator[tuple[int, str]]) -> tuple[list[_A
             output = "".join(rest)
         if keyword.lower() != "@attribute":
             continue
-        # Long lists of values continue on further lines.
-        while (match := _ATTRIBUTE.fullmatch(line)) and match["type"].startswith("{") and "}" not in match["type"]:
-            line += next(lines, (0, "}"))[1]
+        match = _ATTRIBUTE.fullmatch(line)
+        # Long lists of values continue on further lines. The end of the file closes an open list.
+        while match and match["type"].startswith("{") and "}" not in match["type"]:
+            _, continuation = next(lines, (0, "}"))
+            line += continuation
+            match = _ATTRIBUTE.fullmatch(line)
         if match is None or match["type"].lower().startswith("relational") or _text(match["name"]) in attributes:
             raise TableError(
                 f"{source}, row {number}: cannot read {quoted(line)}",
                 hint="give each attribute its own name, and one of the types numeric, string, date or {a, b}",
             )
-        name, type_ = _text(match["name"]), match["type"]
-        attributes[name] = _Attribute(name, tuple(_values(type_[1 : type_.rindex("}")])) if type_[0] == "{" else ())
+        name = _text(match["name"])
+        attributes[name] = _Attribute(name, _declared_values(match["type"]))
     if not attributes:
         raise incomplete_table_error(source, "@attribute")
     *_, last = attributes.values()
-    return list(attributes.values()), output if output in attributes else last.name if last.values else None
+    if output not in attributes:
+        output = last.name if last.values else None
+    return list(attributes.values()), output
+
+
+def _declared_values(type_: str) -> tuple[str, ...]:
+    """Return the values of a type such as `{yes, no}`. Other types have none."""
+    if not type_.startswith("{"):
+        return ()
+    return tuple(_values(type_[1 : type_.rindex("}")]))
 
 
 def _row(line: str, width: int) -> dict[int, str]:
@@ -111,19 +142,24 @@ def _row(line: str, width: int) -> dict[int, str]:
         if len(cells) < width or any(cells[width:]):
             raise ValueError(f"{len(cells)} values, but the header has {width} attributes")
         return dict(enumerate(cells[:width]))
-    found, position, pairs = {}, 0, line[1:-1].strip()
+    sparse_cells = {}
+    pairs = line[1:-1].strip()
+    position = 0
     while position < len(pairs):
         match = _SPARSE_CELL.match(pairs, position)
         if match is None or int(match[1]) >= width:
             raise ValueError(f"{quoted(pairs[position:].strip())} does not begin with an index below {width}")
-        found[int(match[1])], position = _text(match[2]), match.end()
-    return found
+        sparse_cells[int(match[1])] = _text(match[2])
+        position = match.end()
+    return sparse_cells
 
 
 def _values(line: str) -> list[str]:
     """Return the values between commas. Without commas, blanks and tabs separate them, as in Weka."""
     cells = _cells(line)
-    return [_text(cell) for cell in re.findall(rf"{_STRING}|\S+", line)] if len(cells) == 1 else cells
+    if len(cells) != 1:
+        return cells
+    return [_text(cell) for cell in re.findall(rf"{_STRING}|\S+", line)]
 
 
 def _cells(line: str) -> list[str]:

@@ -3,6 +3,9 @@
 The child is a new Python process. A fork is unsafe in a program with threads, and `multiprocessing` would run the
 user's script again. The parent watches the child's resident memory, because macOS enforces no limit on memory, and
 PyTorch and polars reserve far more addresses than they use.
+
+Parent and child exchange pickles over a socket. The parent sends a `_Request`. The child answers with pairs of a kind
+and a value: "started" with its memory after the imports, any number of "progress", and then "result" or "error".
 """
 
 from __future__ import annotations
@@ -20,9 +23,10 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
+from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, NamedTuple, TypeVar, cast
 
 import psutil
 
@@ -33,7 +37,8 @@ from fedbus.data.wording import Progress, short, size_text
 T = TypeVar("T")
 MEMORY_BYTES = 1_000_000_000
 """Memory that reading any file may take, besides that of the libraries."""
-CPU_S, CPU_S_PER_MB = 5.0, 10.0
+CPU_S = 5.0
+CPU_S_PER_MB = 10.0
 """Processor time that reading any file may take, and that for each MB. Unlike the clock, it ignores other programs."""
 IDLE_S = 300.0
 """Seconds that a reader may wait without computing, as it does for a network drive."""
@@ -43,13 +48,25 @@ _PROGRAM = f"import sys; sys.path[:] = sys.argv[2:]; from {__name__} import serv
 _CHILD: ContextVar[_ReaderProcess | None] = ContextVar("child", default=None)
 
 
+class _Request(NamedTuple):
+    """One file to read. See `read_in_child` for the fields."""
+
+    read: Callable[..., Any]
+    path: Path
+    packages: Sequence[str]
+    cpu_seconds: float
+    has_progress: bool
+
+
 @contextmanager
 def one_child() -> Iterator[_ReaderProcess]:
     """Let all files of a block share a child process, which starts with the first file and ends with the block."""
     with ExitStack() as stack:
-        if (child := _CHILD.get()) is None:
+        child = _CHILD.get()
+        if child is None:
             child = _ReaderProcess()
-            stack.callback(_CHILD.reset, _CHILD.set(child))
+            token = _CHILD.set(child)
+            stack.callback(_CHILD.reset, token)
             stack.callback(child.stop)
         yield child
 
@@ -71,7 +88,8 @@ def read_in_child(
     """
     size = path.stat().st_size
     with one_child() as child:
-        request = (read, path, packages, CPU_S + CPU_S_PER_MB * size / 1e6, progress is not None)
+        cpu_seconds = CPU_S + CPU_S_PER_MB * size / 1e6
+        request = _Request(read, path, packages, cpu_seconds, has_progress=progress is not None)
         return cast("T", child.call(request, MEMORY_BYTES + growth * size, progress))
 
 
@@ -81,12 +99,16 @@ class _ReaderProcess:
     def __init__(self) -> None:
         self._stack = ExitStack()
         self._process: subprocess.Popen[bytes] | None = None
+        # The limit on the child's memory, which is finite only while it reads a file.
         self._most_bytes = math.inf
+        # Why the thread has killed the child, if it has: "idle" or "memory".
         self._exceeded = ""
 
-    def call(self, request: tuple[Any, ...], memory: int, progress: Progress | None) -> Any:
-        """Send a request to `serve`, and return its result. After any failure, the next request gets a new process."""
-        process = self._process = self._process or self._start()
+    def call(self, request: _Request, memory: int, progress: Progress | None) -> Any:
+        """Send a request to `serve`, and return its result. If the child ends, the next request gets a new one."""
+        if self._process is None:
+            self._process = self._start()
+        process = self._process
         try:
             kind, value = self._exchange(request)
             while kind in ("started", "progress"):
@@ -96,9 +118,7 @@ class _ReaderProcess:
                     progress(*value)
                 kind, value = self._exchange()
             if kind == "ended":
-                kind = self._exceeded or ("time" if process.wait() == -signal.SIGPROF else "crash")
-            if kind not in ("result", "error"):
-                raise ChildProcessError(self._cause(kind, process, memory, request[3]))
+                raise ChildProcessError(self._why_ended(process, memory, request.cpu_seconds))
         except BaseException:
             self.stop()
             raise
@@ -111,18 +131,20 @@ class _ReaderProcess:
         """End the process and the thread, if they run."""
         with suppress(ConnectionError):
             self._stack.close()
-        self._process, self._most_bytes, self._exceeded = None, math.inf, ""
+        self._process = None
+        self._most_bytes = math.inf
+        self._exceeded = ""
 
     def _start(self) -> subprocess.Popen[bytes]:
         self._output = self._stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
-        here, there = socket.socketpair()
-        with here, there:
+        parent_end, child_end = socket.socketpair()
+        with parent_end, child_end:
             # The program may have set a default timeout for sockets.
-            here.settimeout(None)
-            self._stream = self._stack.enter_context(here.makefile("rwb"))
+            parent_end.settimeout(None)
+            self._stream = self._stack.enter_context(parent_end.makefile("rwb"))
             process = subprocess.Popen(
-                [sys.executable, "-Wignore", "-c", _PROGRAM, str(there.fileno()), *map(str, sys.path)],
-                pass_fds=[there.fileno()],
+                [sys.executable, "-Wignore", "-c", _PROGRAM, str(child_end.fileno()), *map(str, sys.path)],
+                pass_fds=[child_end.fileno()],
                 stdin=subprocess.DEVNULL,
                 stdout=self._output,
                 stderr=self._output,
@@ -138,8 +160,8 @@ class _ReaderProcess:
         self._stack.callback(stopped.set)
         return process
 
-    def _exchange(self, request: object = None) -> Any:
-        """Send the request, if there is one, and return the next message of the child."""
+    def _exchange(self, request: _Request | None = None) -> Any:
+        """Send the request, if there is one, and return the child's next message, or "ended" if it is gone."""
         try:
             if request is not None:
                 pickle.dump(request, self._stream)
@@ -149,28 +171,40 @@ class _ReaderProcess:
             return "ended", None
 
     def _watch(self, process: psutil.Process, stopped: threading.Event) -> None:
+        """Kill the child if it takes too much memory, or does not compute for too long while it reads."""
         # Counting checks instead of reading a clock leaves out the time in which the program was suspended.
-        used, idle = None, 0
+        idle_checks = 0
+        previous_times = None
         with suppress(psutil.Error):
             while not stopped.wait(_WATCH_S):
-                before, used = used, process.cpu_times()
-                idle = idle + 1 if used == before and self._most_bytes < math.inf else 0
-                if process.memory_info().rss > self._most_bytes or idle * _WATCH_S > IDLE_S:
-                    self._exceeded = "idle" if idle * _WATCH_S > IDLE_S else "memory"
+                times = process.cpu_times()
+                is_reading = self._most_bytes < math.inf
+                if is_reading and times == previous_times:
+                    idle_checks += 1
+                else:
+                    idle_checks = 0
+                previous_times = times
+                is_stalled = idle_checks * _WATCH_S > IDLE_S
+                if process.memory_info().rss > self._most_bytes or is_stalled:
+                    self._exceeded = "idle" if is_stalled else "memory"
                     process.kill()
                     return
 
-    def _cause(self, kind: str, process: subprocess.Popen[bytes], memory: int, seconds: float) -> str:
-        if kind in ("memory", "time"):
-            limit = f"{size_text(memory)} of memory" if kind == "memory" else f"{seconds:,.0f} s of processor time"
-            return f"reading it takes more than the {limit} that a file of its size may take"
-        if kind == "idle":
+    def _why_ended(self, process: subprocess.Popen[bytes], memory: int, seconds: float) -> str:
+        """Return a clause that says why the child has ended without an answer."""
+        if self._exceeded == "idle":
             return f"its reader made no progress for {IDLE_S:.0f} s"
+        if self._exceeded == "memory":
+            return f"reading it takes more than the {size_text(memory)} of memory that a file of its size may take"
+        if process.wait() == -signal.SIGPROF:
+            return f"reading it takes more than the {seconds:,.0f} s of processor time that a file of its size may take"
         if process.returncode == -signal.SIGKILL:
             return "the system stopped its reader, probably because the memory was full"
+        if process.returncode < 0:
+            return f"its reader crashed ({signal.strsignal(-process.returncode)})"
         self._output.seek(0)
-        last = self._output.read().decode(errors="replace").strip().rpartition("\n")[2]
-        return f"its reader crashed ({signal.strsignal(-process.returncode) if process.returncode < 0 else last})"
+        last_line = self._output.read().decode(errors="replace").strip().rpartition("\n")[2]
+        return f"its reader crashed ({last_line})"
 
 
 def serve(descriptor: int) -> None:
@@ -180,7 +214,8 @@ def serve(descriptor: int) -> None:
     signal.signal(signal.SIGPROF, signal.SIG_DFL)
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     os.set_blocking(descriptor, True)
-    stream, process = socket.socket(fileno=descriptor).makefile("rwb"), psutil.Process()
+    stream = socket.socket(fileno=descriptor).makefile("rwb")
+    process = psutil.Process()
 
     def send(kind: str, value: object) -> None:
         # Protocol 5 sends the content of arrays without copying it.
@@ -189,16 +224,17 @@ def serve(descriptor: int) -> None:
 
     def progress(*step: object) -> None:
         send("progress", step)
-        signal.setitimer(signal.ITIMER_PROF, seconds)
+        signal.setitimer(signal.ITIMER_PROF, request.cpu_seconds)
 
     while True:
-        read, path, packages, seconds, has_progress = pickle.load(stream)
+        request: _Request = pickle.load(stream)
+        read = partial(request.read, progress=progress) if request.has_progress else request.read
         try:
-            for package in packages:
+            for package in request.packages:
                 import_module(package)
             send("started", process.memory_info().rss)
-            signal.setitimer(signal.ITIMER_PROF, seconds)
-            answer = ("result", read(path, progress=progress) if has_progress else read(path))
+            signal.setitimer(signal.ITIMER_PROF, request.cpu_seconds)
+            answer = ("result", read(request.path))
         except (FedbusError, ImportError) as error:
             answer = ("error", error)
         except MemoryError:
@@ -208,5 +244,6 @@ def serve(descriptor: int) -> None:
             cause = getattr(error, "strerror", None) or str(error) or type(error).__name__
             answer = ("error", ChildProcessError(short(cause, 300)))
         send(*answer)
+        # The next file's limit counts from the memory at its start, so the arrays must not stay.
         del answer
         signal.setitimer(signal.ITIMER_PROF, 0)

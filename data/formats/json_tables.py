@@ -1,4 +1,7 @@
-"""Read tables from JSON: records, columns, rows, JSON Lines, and the datasets of the benchmark LEAF."""
+"""Read tables from JSON: records, columns, rows, JSON Lines, and the datasets of the benchmark LEAF.
+
+In all functions, `source` is the path of the file, for messages, and `numbers` are the numbers of the rows in the file.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +58,7 @@ def _lines(source: str, text: str, problem: Exception) -> dict[int, Any]:
 
 
 def _records(source: str, records: Sequence[Any], numbers: Sequence[int] = ()) -> Table:
+    """Return a table with a row for each object. Its columns are the keys that any of the objects has."""
     if not all(isinstance(record, Mapping) for record in records):
         if all(isinstance(record, list) for record in records):
             return _rows(source, records)
@@ -66,6 +70,7 @@ def _records(source: str, records: Sequence[Any], numbers: Sequence[int] = ()) -
 
 
 def _flat(record: Mapping[str, Any], above: str = "") -> dict[str, Any]:
+    """Flatten the objects within a record into keys such as `address.town`. `above` precedes all keys."""
     flat = {}
     for name, value in record.items():
         # Images saved by the library `datasets` are objects, too.
@@ -82,7 +87,8 @@ def _rows(source: str, rows: Sequence[Any]) -> Table:
     width = len(layout.names) if layout else 0
     if layout is None or any(len(row) != width for row in rows[layout.first :]):
         raise TableError(f"{source} has rows of unequal length", hint=_LAYOUT_HINT)
-    columns = dict(zip(layout.names, map(list, zip(*rows[layout.first :], strict=True)), strict=True))
+    cells_by_column = zip(*rows[layout.first :], strict=True)
+    columns = {name: list(cells) for name, cells in zip(layout.names, cells_by_column, strict=True)}
     table = _table(source, columns, range(layout.first + 1, len(rows) + 1))
     return replace(table, nameless=layout.nameless, notes=layout.notes)
 
@@ -91,16 +97,21 @@ def _fields(source: str, fields: Mapping[str, Any]) -> Table:
     """Return a table of columns by name, or of the longest list of records among the fields of an object."""
     values = list(fields.values())
     if all(isinstance(value, Mapping) for value in values):
+        # pandas writes {column: {row: cell}}, or {row: {column: cell}}. The keys that are numbers name the rows.
         inner = dict.fromkeys(name for value in values for name in value)
         if all(map(str.isdigit, fields)) and not all(map(str.isdigit, inner)):
             return _records(source, values)
         return _table(source, {name: [value.get(row) for row in inner] for name, value in fields.items()})
     if all(isinstance(value, list) for value in values) and len(set(map(len, values))) == 1:
         return _table(source, fields)
-    lists = [value for value in values if isinstance(value, list) and value and isinstance(value[0], Mapping)]
-    if lists:
-        return _records(source, max(lists, key=len))
+    lists_of_records = list(filter(_begins_with_record, values))
+    if lists_of_records:
+        return _records(source, max(lists_of_records, key=len))
     raise TableError(f"{source} has no table", hint=_LAYOUT_HINT)
+
+
+def _begins_with_record(value: Any) -> bool:
+    return isinstance(value, list) and len(value) > 0 and isinstance(value[0], Mapping)
 
 
 def _leaf(source: str, users: Sequence[str], data: Mapping[str, Any]) -> Table:
@@ -122,7 +133,8 @@ def _leaf(source: str, users: Sequence[str], data: Mapping[str, Any]) -> Table:
 
 def _table(source: str, columns: Mapping[str, Sequence[Any]], numbers: Sequence[int] = ()) -> Table:
     arrays = {str(name): as_column(cells) for name, cells in columns.items()}
-    if not arrays or not len(next(iter(arrays.values()))):
+    first_column = next(iter(arrays.values()), ())
+    if len(first_column) == 0:
         raise TableError(f"{source} has no rows", hint=_LAYOUT_HINT)
     spread: dict[str, Any] = {}
     for name, column in arrays.items():

@@ -1,6 +1,9 @@
-"""Find the header and the data among the rows of a file, which may also have titles, units and totals.
+"""Separate the data of a table from the rows around it: titles, the header, units, empty rows and totals.
 
-Titles, units, empty rows, totals and repeated headers are not part of the table.
+A reader first passes its top rows to `find_layout`, which finds the header. It then parses the rows below the header,
+and passes the columns to `tidy_table`, which drops the remaining rows without data.
+
+A "value" is a cell that looks like a number or a date. A "gap" is an empty cell, or a mark such as NA.
 """
 
 from __future__ import annotations
@@ -24,6 +27,8 @@ from fedbus.data.wording import count_of, quoted
 
 _MONOTONIC_STEPS = 9
 """Number of rising or falling steps in a row of numbers that are no chance, such as the wavelengths of a spectrum."""
+_YEARS = range(1800, 2101)
+"""Whole numbers that are taken for years if they head columns."""
 SAMPLE_ROWS = 200
 """Rows that are read to find separator and header. They are enough to see what recurs, and take milliseconds."""
 _TOTAL = re.compile(
@@ -64,10 +69,13 @@ def find_layout(rows: Sequence[Sequence[str]]) -> TableLayout | None:
         return None
     notes = []
     while _is_title([cells[index] for index in filled]):
-        title = " ".join(filter(None, cells[filled[0]]))
-        notes.append(f"row {filled.pop(0) + 1} is a title and was skipped: {quoted(title)}")
-    header, below = cells[filled[0]], [cells[index] for index in filled[1:]]
-    width = Counter(map(len, below or [header])).most_common(1)[0][0]
+        index = filled.pop(0)
+        title = " ".join(filter(None, cells[index]))
+        notes.append(f"row {index + 1} is a title and was skipped: {quoted(title)}")
+    header = cells[filled[0]]
+    below = [cells[index] for index in filled[1:]]
+    widths = Counter(map(len, below or [header]))
+    width, _ = widths.most_common(1)[0]
     if not _is_header(header, below):
         names = tuple(f"column {number}" for number in range(1, max(width, len(header)) + 1))
         notes.append(f"the table has no header, so its columns are called {names[0]} to {names[-1]}")
@@ -82,23 +90,29 @@ def find_layout(rows: Sequence[Sequence[str]]) -> TableLayout | None:
         units = " ".join(filter(None, below[0]))
         notes.append(f"row {first} has the units of the columns and was skipped: {quoted(units)}")
     names, nameless = _names(header, below, width)
-    if repeated := [name for name in names if name not in nameless and name not in map(_plain_name, header)]:
+    expected_names = nameless.union(map(_plain_name, header))
+    repeated = [name for name in names if name not in expected_names]
+    if repeated:
         notes.append(f"several columns have the same name, so they were numbered: {quoted(repeated[0])}")
     return TableLayout(first, names, nameless, tuple(header), tuple(notes))
 
 
 def layout_of_cells(rows: Sequence[Sequence[Any]]) -> TableLayout | None:
     """Find the header in rows whose cells have types, as in JSON and spreadsheets. Return `None` if all are empty."""
-    return find_layout([[as_text(cell) or "" for cell in row] for row in rows[:SAMPLE_ROWS]])
+    texts = []
+    for row in rows[:SAMPLE_ROWS]:
+        texts.append([as_text(cell) or "" for cell in row])
+    return find_layout(texts)
 
 
 def _is_title(rows: Sequence[Sequence[str]]) -> bool:
     """Return whether the first row is above the header: it has few cells, or values while the next row has none."""
     if len(rows) < 2:
         return False
-    first, second = rows[0], rows[1]
+    first, second = rows[:2]
     count = sum(map(bool, first))
-    if count <= median(sum(map(bool, row)) for row in rows) / 2:
+    usual_count = median(sum(map(bool, row)) for row in rows)
+    if count <= usual_count / 2:
         # The name of the first column may be missing, but a title begins there.
         return bool(first[0]) or count < len(first) - 1
     return (
@@ -116,21 +130,29 @@ def _is_header(row: Sequence[str], below: Sequence[Sequence[str]]) -> bool:
     if not below:
         return True
     named = [(name, _column(below, column)) for column, name in enumerate(row) if not is_gap(name)]
-    shapes = [_usual_shape(cells) for _, cells in named]
-    if any(
-        shape and _shape(name) != shape and name not in cells
-        for (name, cells), shape in zip(named, shapes, strict=True)
-    ):
-        return True
+    value_columns = []
+    for name, cells in named:
+        shape = _usual_shape(cells)
+        if not shape:
+            continue
+        # A cell of another shape above values, such as a word above numbers, is a name.
+        if _shape(name) != shape and name not in cells:
+            return True
+        value_columns.append((name, cells))
+    # A word that recurs in its own column is data.
     if any(name in cells for name, cells in named if not _shape(name)):
         return False
-    values = [(name, cells) for (name, cells), shape in zip(named, shapes, strict=True) if shape]
-    return not values or _are_numbered(values)
+    # A table that has only words gives no evidence, and most tables have a header.
+    return not value_columns or _are_numbered(value_columns)
 
 
 def _shape(cell: str) -> str:
     """Return whether a cell looks like a date, a number or a number with a unit, or "" for words."""
-    return "date" if is_date(cell) else "number" if is_value(cell) else "amount" if has_unit(cell) else ""
+    if is_date(cell):
+        return "date"
+    if is_value(cell):
+        return "number"
+    return "amount" if has_unit(cell) else ""
 
 
 def _usual_shape(cells: Sequence[str]) -> str:
@@ -139,19 +161,24 @@ def _usual_shape(cells: Sequence[str]) -> str:
 
 
 def _are_numbered(columns: Sequence[tuple[str, Sequence[str]]]) -> bool:
-    """Return whether the numbers at the top of columns are names: column numbers, years, or steps of a measurement."""
+    """Return whether the numbers at the top of columns are names: column numbers, years, or steps of a measurement.
+
+    They are if they follow a pattern that the next row lacks. Each column is its top cell and the cells below that.
+    """
     names = numbers_in([name for name, _ in columns], ".")
     below = numbers_in([cells[0] for _, cells in columns], ".")
-    steps, next_steps = np.diff(names), np.diff(below)
+    steps = np.diff(names)
+    next_steps = np.diff(below)
     if _are_years(names):
         return bool(np.all(steps > 0)) and not _are_years(below)
-    if len(steps) and np.all(steps == 1) and np.all(names % 1 == 0):
+    are_consecutive = len(steps) > 0 and np.all(steps == 1) and np.all(names % 1 == 0)
+    if are_consecutive:
         return not np.all(next_steps == 1) or len(steps) >= _MONOTONIC_STEPS
     return len(steps) >= _MONOTONIC_STEPS and _is_monotonic(steps) and not _is_monotonic(next_steps)
 
 
 def _are_years(numbers: NDArray[np.float64]) -> bool:
-    return bool(np.all((numbers % 1 == 0) & (numbers >= 1800) & (numbers <= 2100)))
+    return bool(np.all((numbers % 1 == 0) & (numbers >= _YEARS.start) & (numbers < _YEARS.stop)))
 
 
 def _is_monotonic(steps: NDArray[np.float64]) -> bool:
@@ -163,15 +190,22 @@ def _is_unit_row(rows: Sequence[Sequence[str]]) -> bool:
     if len(rows) < 3 or any(map(is_value, rows[0])):
         return False
     others = rows[1:]
-    units = [cell and not is_gap(cell) and _has_values(others, column) for column, cell in enumerate(rows[0])]
-    return any(units) and not any(
-        cell and not unit and cell in _column(others, column)
-        for column, (cell, unit) in enumerate(zip(rows[0], units, strict=True))
-    )
+    has_units = False
+    for column, cell in enumerate(rows[0]):
+        if not cell:
+            continue
+        if not is_gap(cell) and _has_values(others, column):
+            has_units = True
+        elif cell in _column(others, column):
+            # A word that recurs in its own column is data.
+            return False
+    return has_units
 
 
 def _column(rows: Sequence[Sequence[str]], column: int) -> list[str]:
-    return [row[column] for row in rows if len(row) > column and not is_gap(row[column])]
+    """Return the cells of a column without its gaps. Some rows may be too short to have one."""
+    cells = [row[column] for row in rows if len(row) > column]
+    return [cell for cell in cells if not is_gap(cell)]
 
 
 def _has_values(rows: Sequence[Sequence[str]], column: int) -> bool:
@@ -189,25 +223,33 @@ def _names(header: Sequence[str], below: Sequence[Sequence[str]], width: int) ->
     if not any(any(row[len(names) :]) for row in below):
         # Each row ends with separators. Other surplus cells are mistakes, which the reader reports.
         names += [""] * (width - len(names))
-    unique: dict[str, bool] = {}
+    is_invented: dict[str, bool] = {}
     for number, name in enumerate(names, 1):
-        label, copy = name or f"column {number}", 1
-        while label in unique:
+        stem = name or f"column {number}"
+        unique = stem
+        copy = 1
+        while unique in is_invented:
             copy += 1
-            label = f"{name or f'column {number}'} ({copy})"
-        unique[label] = not name or is_index(name)
-    return tuple(unique), frozenset(name for name, invented in unique.items() if invented)
+            unique = f"{stem} ({copy})"
+        is_invented[unique] = not name or is_index(name)
+    return tuple(is_invented), frozenset(name for name in is_invented if is_invented[name])
 
 
 def _has_row_names(rows: Sequence[Sequence[str]], width: int) -> bool:
-    """Return whether the first of `width` columns has the names or the numbers of the rows, and the last one cells."""
+    """Return whether the first of `width` columns has the names or the numbers of the rows."""
     complete = [row for row in rows if len(row) == width]
+    if not any(row[-1] for row in complete):
+        # The surplus column only comes from a separator at the end of each row.
+        return False
     names = [row[0] for row in complete]
-    first = int(names[0]) if len(names) > _MONOTONIC_STEPS and re.fullmatch("[0-9]{1,9}", names[0]) else 1
-    numbers = [str(number) for number in range(first, first + len(names))]
-    return any(row[-1] for row in complete) and (
-        names == numbers or (len(set(names)) == len(names) > 1 and not any(map(is_value, names)))
-    )
+    # Only a long run of numbers may begin with another one than 1.
+    first = 1
+    if len(names) > _MONOTONIC_STEPS and re.fullmatch("[0-9]{1,9}", names[0]):
+        first = int(names[0])
+    if names == [str(number) for number in range(first, first + len(names))]:
+        return True
+    are_distinct = len(names) > 1 and len(set(names)) == len(names)
+    return are_distinct and not any(map(is_value, names))
 
 
 def _plain_name(name: str) -> str:
@@ -246,25 +288,37 @@ def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout
 
 
 def _is_empty(cell: Any) -> bool:
-    return cell is None or (isinstance(cell, str) and (not cell or cell.isspace()))
+    if isinstance(cell, str):
+        return not cell or cell.isspace()
+    return cell is None
 
 
 def _repeated_headers(columns: Sequence[NDArray[Any]], layout: TableLayout) -> list[int]:
+    """Return the rows that repeat the header, as they do where files were joined. A single name could be data."""
     named = [(column, name) for column, name in zip(columns, layout.header, strict=False) if name]
     if len(named) < 2:
         return []
-    first, name = named[0]
-    candidates = np.flatnonzero(first == name).tolist() if first.dtype == object else []
-    return [row for row in candidates if all(str(column[row]).strip() == name for column, name in named)]
+    first_column, first_name = named[0]
+    if first_column.dtype != object:
+        return []
+
+    def is_header(row: int) -> bool:
+        return all(str(column[row]).strip() == name for column, name in named)
+
+    candidates = np.flatnonzero(first_column == first_name).tolist()
+    return list(filter(is_header, candidates))
 
 
 def _without_totals(table: Table) -> Table:
     """Return the table without rows at its end that sum up the others, such as `Total;4531,84;`."""
     kept = np.ones(len(table), bool)
     notes = []
-    for row in range(len(table) - 1, max(1, len(table) - 1 - _LAST_ROWS), -1):
+    # A total has at least two rows above it.
+    last_rows = range(max(2, len(table) - _LAST_ROWS), len(table))
+    for row in reversed(last_rows):
         cells = [(column, column[row]) for column in table.columns.values() if column.dtype == object]
         for column, cell in cells:
+            # A word that recurs in its column is a category.
             if isinstance(cell, str) and _TOTAL.fullmatch(cell.strip(" :")) and np.count_nonzero(column == cell) == 1:
                 kept[row] = False
                 notes.append(f"{table.row(row)} sums up the others and was skipped: {quoted(cell)}")

@@ -19,30 +19,36 @@ _PEEKED_LINES = 20
 def is_libsvm(text: str) -> bool:
     """Return whether a text begins with rows such as `+1 3:0.5 7:1`."""
     lines = [line for line in text.lstrip().split("\n", _PEEKED_LINES)[:_PEEKED_LINES] if line.strip()]
-    rows = [_ROW.fullmatch(line) for line in lines]
+    rows = list(filter(None, map(_ROW.fullmatch, lines)))
     # A single pair may be a time of day.
-    return all(rows) and any(row and row["pairs"].count(":") > 1 for row in rows)
+    has_several_pairs = any(row["pairs"].count(":") > 1 for row in rows)
+    return len(rows) == len(lines) and has_several_pairs
 
 
 def read_libsvm(source: str, text: str) -> Table:
     """Return the columns `label`, `feature 1`, `feature 2` and so on. Raise TableError for a malformed row."""
-    labels, rows = {}, []
+    labels_by_line = {}
+    rows = []
     for number, line in enumerate(text.split("\n"), 1):
         if not line.strip():
             continue
-        if (match := _ROW.fullmatch(line)) is None:
+        match = _ROW.fullmatch(line)
+        if match is None:
             raise TableError(
                 f"{source}, row {number}: {quoted(line)} is not one label followed by INDEX:NUMBER",
                 hint="correct the row",
             )
-        labels[number] = float(match["label"])
+        labels_by_line[number] = float(match["label"])
         pairs = np.array(match["pairs"].replace(":", " ").split(), np.float64)
         rows.append((pairs[::2].astype(np.int32), pairs[1::2]))
     last = max(int(indices.max(initial=0)) for indices, _ in rows)
+    # Indices usually begin at 1, but in some files at 0.
     first = min(int(indices.min(initial=1)) for indices, _ in rows)
     check_sparse_size(source, len(rows), last + 1 - first)
     values = np.zeros((last + 1, len(rows)))
     for row, (indices, numbers) in enumerate(rows):
         values[indices, row] = numbers
     features = {f"feature {index}": values[index] for index in range(first, last + 1)}
-    return Table(source, {"label": np.array([*labels.values()]), **features}, numbers=[*labels], sparse=True)
+    return Table(
+        source, {"label": np.array([*labels_by_line.values()]), **features}, numbers=[*labels_by_line], sparse=True
+    )

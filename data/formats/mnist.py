@@ -34,6 +34,7 @@ def read_idx(path: Path, *, rank: int) -> NDArray[np.uint8]:
         content = read_unpacked(path, _MAX_BYTES + 1)
     if len(content) > _MAX_BYTES:
         raise IdxError(f"{path} has more than {_MAX_BYTES} bytes")
+    # The header has two zeros, the type, the rank, and four bytes for the length of each axis.
     header = 4 + 4 * rank
     if len(content) < header or content[:2] != b"\0\0":
         raise IdxError(f"{path} is not an IDX file")
@@ -72,15 +73,16 @@ def read_mnist(images: Path) -> Examples:
 
     Raises IdxError if a file is missing or malformed, or if the numbers of images and labels differ.
     """
-    found = _IMAGES.fullmatch(images.name)
-    assert found is not None
-    labels = images.with_name(f"{found['start']}labels{found['rank']}1{found['end']}")
+    name = _IMAGES.fullmatch(images.name)
+    assert name is not None
+    labels = images.with_name(f"{name['start']}labels{name['rank']}1{name['end']}")
     if not labels.is_file():
         raise IdxError(f"{labels.name}, the labels of {images.name}, is not in {images.parent}")
-    pixels, classes = read_idx(images, rank=3), read_idx(labels, rank=1).tolist()
+    pixels = read_idx(images, rank=3)
+    classes = read_idx(labels, rank=1).tolist()
     if len(pixels) != len(classes) or not classes:
         raise IdxError(f"{images} has {len(pixels)} images, and {labels.name} has {len(classes)} labels")
-    start = found["start"] or "image-"
+    start = name["start"] or "image-"
     entries = [
         ImageEntry(id=f"{start}{index:05d}", source=f"{images.name} {index}", label=str(label))
         for index, label in enumerate(classes)

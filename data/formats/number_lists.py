@@ -25,7 +25,9 @@ def unpack_lists(table: Table) -> Table:
     stay text.
     """
     for name, column in table.columns.items():
-        first = next((cell for cell in column.tolist() if cell), None) if column.dtype == object else None
+        if column.dtype != object:
+            continue
+        first = next(filter(None, column.tolist()), None)
         if not isinstance(first, str) or not _LIST.fullmatch(first.strip()):
             continue
         lists = [_numbers(cell) for cell in column.tolist()]
@@ -53,6 +55,7 @@ def _numbers(cell: object) -> NDArray[np.float32]:
 
 
 def _as_image(lists: NDArray[np.float32]) -> NDArray[np.float32] | NDArray[np.uint8]:
+    """Return lists [n, numbers] as square images if they can be pixels, or else unchanged."""
     side = math.isqrt(lists.shape[1])
     if side * side != lists.shape[1] or side < _MIN_SIDE:
         return lists

@@ -6,17 +6,22 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-WHOLE, TRAIN, TEST, VALIDATION = "", "train", "test", "validation"
+WHOLE = ""
+TRAIN = "train"
+TEST = "test"
+VALIDATION = "validation"
 """Parts of a source. `WHOLE` is the only part of a source that is not divided."""
 _WORDS = {
     TRAIN: r"training|train|trn|(?<=\.)tra$",
     TEST: r"testing|test|t10k|tst|(?<=\.)tes$|held[ _-]?out",
     VALIDATION: "validation|valid|val|dev|evaluation|eval",
 }
-_PATTERNS = {
-    part: re.compile(rf"(?:(?<![a-z])|(?<=^[xy])|(?<=data))(?:{words})(?:[ _-]?set)?(?=[^a-z]|data|[xy]?$)")
-    for part, words in _WORDS.items()
-}
+_WORD_START = r"(?:(?<![a-z])|(?<=^[xy])|(?<=data))"
+_WORD_END = r"(?:[ _-]?set)?(?=[^a-z]|data|[xy]?$)"
+"""No letter may touch the word, as in "latest", except in names such as xtrain, testdata and trainset."""
+_PATTERNS = {part: re.compile(f"{_WORD_START}(?:{words}){_WORD_END}") for part, words in _WORDS.items()}
+_CAMEL_CASE_BREAK = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=Train|Test)")
+"""The places between the words of names such as trainLabels and XTrain."""
 _FILLERS = {"data", "dataset", "image", "images", "img", "of", "percent"}
 
 
@@ -34,14 +39,20 @@ class PartName(NamedTuple):
 
 def part_name(name: str) -> PartName:
     """Split a name or a relative path. The outermost folder that mentions a part decides, with its last mention."""
-    steps = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=Train|Test)", "_", name).lower().split("/")
+    steps = _CAMEL_CASE_BREAK.sub("_", name).lower().split("/")
     for step in steps:
-        mentions = {found.start(): part for part, pattern in _PATTERNS.items() for found in pattern.finditer(step)}
+        mentions = {match.start(): part for part, pattern in _PATTERNS.items() for match in pattern.finditer(step)}
         if mentions:
             part = mentions[max(mentions)]
-            rests = (re.sub(r"([ _.-])[ _.-]+", r"\1", _PATTERNS[part].sub("", step)).strip(" _.-") for step in steps)
+            rests = [_without_mentions(step, part) for step in steps]
             return PartName(part, "/".join(filter(None, rests)))
     return PartName(WHOLE, "/".join(steps))
+
+
+def _without_mentions(name: str, part: str) -> str:
+    """Remove the words for a part from a name, and the punctuation that this leaves doubled or at its ends."""
+    rest = _PATTERNS[part].sub("", name)
+    return re.sub(r"([ _.-])[ _.-]+", r"\1", rest).strip(" _.-")
 
 
 def group_by_part(names: Iterable[str]) -> dict[str, list[str]]:
@@ -52,15 +63,14 @@ def group_by_part(names: Iterable[str]) -> dict[str, list[str]]:
     names are listed under `WHOLE`.
     """
     split = {name: part_name(name) for name in names}
-    evaluated = {found.words for found in split.values() if found.part in (TEST, VALIDATION)}
-    if all(found.part != TRAIN for found in split.values()):
-        split = {
-            name: found._replace(part=TRAIN) if found.part == WHOLE and found.words in evaluated else found
-            for name, found in split.items()
-        }
-    if evaluated.isdisjoint(found.words for found in split.values() if found.part == TRAIN):
+    evaluated = {parsed.words for parsed in split.values() if parsed.part in (TEST, VALIDATION)}
+    if all(parsed.part != TRAIN for parsed in split.values()):
+        for name, parsed in split.items():
+            if parsed.part == WHOLE and parsed.words in evaluated:
+                split[name] = parsed._replace(part=TRAIN)
+    if evaluated.isdisjoint(parsed.words for parsed in split.values() if parsed.part == TRAIN):
         return {}
     groups: dict[str, list[str]] = {}
-    for name, found in split.items():
-        groups.setdefault(found.part, []).append(name)
+    for name, parsed in split.items():
+        groups.setdefault(parsed.part, []).append(name)
     return groups

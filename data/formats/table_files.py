@@ -12,20 +12,14 @@ from fedbus.data.encodings import decode, read_beginning
 from fedbus.data.errors import TableError, reading
 from fedbus.data.formats.arff import is_arff, read_arff
 from fedbus.data.formats.arrays import array_format, read_arrays
-from fedbus.data.formats.delimited import (
-    LABELLED_LINE,
-    Verdict,
-    begins_with_labels,
-    judge,
-    read_delimited,
-    with_names,
-    without_comments,
-)
+from fedbus.data.formats.chats import is_chat
+from fedbus.data.formats.delimited import read_delimited, without_comments
 from fedbus.data.formats.json_tables import read_json
 from fedbus.data.formats.libsvm import is_libsvm, read_libsvm
+from fedbus.data.formats.names_files import with_names
 from fedbus.data.formats.number_lists import unpack_lists
-from fedbus.data.formats.text_files import is_chat
 from fedbus.data.formats.typed_tables import read_parquet, read_spreadsheet
+from fedbus.data.formats.verdicts import LABELLED_LINE, Verdict, begins_with_labels, judge
 from fedbus.data.tables.table import Table, as_column
 
 _FileFormat = Literal["arrays", "parquet", "spreadsheet", "text"]
@@ -40,7 +34,11 @@ JSON file about 10 times."""
 _PEEK_BYTES = 1 << 17
 """Bytes that show whether a text file has a table. Later rows rarely differ."""
 _RECORDS = re.compile(r'\s*(?:\[\s*)?\{\s*"')
+"""The beginning of a JSON object, or of a list of objects."""
 _FASTTEXT = re.compile(r"__label__(?P<label>\S+)\s+(?!\s|__label__)(?P<text>.*)")
+_HTML_START = re.compile(r"\s*<[!?]?[A-Za-z-]+[\s>]")
+_XLS_START = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
+_ZIP_START = b"PK\x03\x04"
 
 
 def has_table(path: Path) -> bool:
@@ -86,14 +84,15 @@ def _detect_format(path: Path) -> _FileFormat:
     start = read_beginning(path)
     if start.startswith(b"PAR1"):
         return "parquet"
-    if start.startswith(b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"):
+    if start.startswith(_XLS_START):
         return "spreadsheet"
     if array_format(path):
         return "arrays"
-    if start.startswith(b"PK\x03\x04"):
+    if start.startswith(_ZIP_START):
         hint = "download or save it again"
         with reading(path, TableError, zipfile.BadZipFile, hint=hint), zipfile.ZipFile(path) as archive:
             names = archive.namelist()
+        # Excel has the first of these entries, and OpenDocument the second.
         if any(name.startswith("xl/") or name == "content.xml" for name in names):
             return "spreadsheet"
         raise TableError(f"{path} is an archive", hint="unpack it, and prepare the file or folder in it")
@@ -106,15 +105,19 @@ def verdict_on(path: Path) -> Verdict:
         return "table"
     try:
         start = read_unpacked(path, _PEEK_BYTES)
-        # The last line may be incomplete. Characters of UTF-16 have two bytes.
-        end = start.rfind(b"\n") & ~1 if len(start) == _PEEK_BYTES else len(start)
-        text = decode(start[:end]).text
+        if len(start) == _PEEK_BYTES:
+            # The last line may be incomplete. The cut is at an even position, as characters of UTF-16 have two bytes.
+            end = start.rfind(b"\n")
+            start = start[: end - end % 2]
+        text = decode(start).text
     except (*READ_ERRORS, UnicodeError):
         return "text"
     if is_arff(text) or _RECORDS.match(text) or _FASTTEXT.match(text):
         return "table"
     text, _ = without_comments(text)
-    return "table" if is_libsvm(text) else "text" if is_chat(text) else judge(text)
+    if is_libsvm(text):
+        return "table"
+    return "text" if is_chat(text) else judge(text)
 
 
 def _read_text_table(path: Path, *, encoding: str | None = None) -> Table:
@@ -134,8 +137,11 @@ def _read_text_table(path: Path, *, encoding: str | None = None) -> Table:
 
 
 def _table_of_text(path: Path, text: str) -> Table:
-    source, name = str(path), unpacked_name(path)
-    if re.match(r"\s*<[!?]?[A-Za-z-]+[\s>]", text) and (name.suffix.lower() in _TEXT_ENDINGS or "</" in text):
+    """Parse the decoded text of a file. Formats with a clear mark are tried first, and delimited cells last."""
+    source = str(path)
+    name = unpacked_name(path)
+    has_table_ending = name.suffix.lower() in _TEXT_ENDINGS
+    if _HTML_START.match(text) and (has_table_ending or "</" in text):
         raise TableError(f"{path} is a web page", hint="open it in a spreadsheet program, and save it as .xlsx or .csv")
     if name.suffix.lower() in _JSON_ENDINGS or _RECORDS.match(text):
         return read_json(source, text)
@@ -144,9 +150,12 @@ def _table_of_text(path: Path, text: str) -> Table:
     if _FASTTEXT.match(text):
         return _read_labelled(source, text, _FASTTEXT)
     text, notes = without_comments(text)
-    if name.suffix.lower() not in _TEXT_ENDINGS and not is_libsvm(text) and begins_with_labels(text):
-        return _read_labelled(source, text, LABELLED_LINE).noting(*notes)
-    table = read_libsvm(source, text) if is_libsvm(text) else with_names(read_delimited(source, text), name)
+    if is_libsvm(text):
+        table = read_libsvm(source, text)
+    elif not has_table_ending and begins_with_labels(text):
+        table = _read_labelled(source, text, LABELLED_LINE)
+    else:
+        table = with_names(read_delimited(source, text), name)
     return table.noting(*notes)
 
 

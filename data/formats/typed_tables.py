@@ -2,6 +2,9 @@
 
 Spreadsheets are those of Excel (.xlsx, .xlsm, .xlsb, .xls) and OpenDocument (.ods). The library `datasets` saves a
 dataset with `save_to_disk`, as a folder with Arrow files and a JSON file that describes their columns.
+
+Each format has a function `_load_…`, which runs in a child process with limits, since a damaged file can crash the
+library that parses it. "Features" are the column types that `datasets` declares, such as the names of class ids.
 """
 
 from __future__ import annotations
@@ -24,7 +27,9 @@ from fedbus.data.tables.marks import is_index
 from fedbus.data.tables.table import Table, as_column, check_shape, object_column
 from fedbus.data.wording import some_of
 
-_STATE, _FEATURES, _SPLITS = "state.json", "dataset_info.json", "dataset_dict.json"
+_STATE = "state.json"
+_FEATURES = "dataset_info.json"
+_SPLITS = "dataset_dict.json"
 _MEMORY_PER_BYTE = 2_000
 """Most bytes of memory for a byte of a file. Parquet stores a word in a few bits, and Python in about 60 bytes."""
 
@@ -53,16 +58,17 @@ def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
     # The format is found in the content, because some files have the ending of another one.
     with path.open("rb") as stream, python_calamine.CalamineWorkbook.from_filelike(stream) as book:
         visible = [
-            found.name
-            for found in book.sheets_metadata
-            if found.typ == python_calamine.SheetTypeEnum.WorkSheet
-            and found.visible == python_calamine.SheetVisibleEnum.Visible
+            metadata.name
+            for metadata in book.sheets_metadata
+            if metadata.typ == python_calamine.SheetTypeEnum.WorkSheet
+            and metadata.visible == python_calamine.SheetVisibleEnum.Visible
         ]
         if sheet is not None and sheet not in book.sheet_names:
             raise TableError(
                 f"{path} has no sheet {sheet!r}; it has {some_of(book.sheet_names, 20)}", hint="correct --sheet"
             )
-        names = [sheet] if sheet is not None else visible or book.sheet_names
+        candidates = visible or book.sheet_names
+        names = candidates if sheet is None else [sheet]
         # A sheet may begin below its first row, which would change the numbers of the rows.
         sheets = {name: book.get_sheet_by_name(name).to_python(skip_empty_area=False) for name in names}
     chosen = max(sheets, key=lambda name: len(sheets[name]))
@@ -136,14 +142,24 @@ def read_saved(folder: Path) -> dict[str, Table]:
     """
     if not (folder / _SPLITS).is_file():
         return {WHOLE: _read_split(folder)}
-    splits = [name for name in _read_json(folder / _SPLITS).get("splits", []) if Path(name).name == name != ".."]
-    groups = {WHOLE: splits} if len(splits) == 1 else {**group_by_part(splits), WHOLE: []}
-    if max(map(len, groups.values())) != 1:
+    # A name with a path would lead out of the folder.
+    declared = _read_json(folder / _SPLITS).get("splits", [])
+    splits = [name for name in declared if _is_plain_name(name)]
+    if len(splits) == 1:
+        return {WHOLE: _read_split(folder / splits[0])}
+    groups = group_by_part(splits)
+    # Further splits, such as "unsupervised", are not used.
+    groups.pop(WHOLE, None)
+    if not groups or any(len(names) > 1 for names in groups.values()):
         raise TableError(
             f"{folder} has several splits: {some_of(splits)}",
             hint=f"choose one of them: {folder}/SPLIT, and another one with --held-out",
         )
-    return {part: _read_split(folder / names[0]) for part, names in groups.items() if names}
+    return {part: _read_split(folder / names[0]) for part, names in groups.items()}
+
+
+def _is_plain_name(name: str) -> bool:
+    return Path(name).name == name and name != ".."
 
 
 def _read_split(folder: Path) -> Table:
