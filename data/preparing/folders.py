@@ -1,44 +1,40 @@
-"""Detect what a folder has, and read its parts: a published dataset, tables, arrays, texts or images.
+"""Detect what kind of dataset a folder contains, and pass it to the reader of that kind.
 
-Text files that may be tables or prose raise a question. Datasets for object detection are recognised and refused.
+`read_folder` tries the kinds from the most specific to the most general. A reader returns the content by part, such as
+train and test, with `WHOLE` as the only part of an undivided dataset. An empty result means "not of my kind".
 """
 
 from __future__ import annotations
 
-import os
 import re
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from shlex import join, quote
-
-import numpy as np
+from shlex import quote
 
 from fedbus.data.encodings import is_text
-from fedbus.data.errors import PreparationError, QuestionError, TableError
+from fedbus.data.errors import PreparationError
 from fedbus.data.file_access import files_below
-from fedbus.data.formats.arrays import array_format, converting, read_npy_files
+from fedbus.data.formats.arrays import array_format
+from fedbus.data.formats.conversion_hints import converting
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist_folder
-from fedbus.data.formats.part_names import WHOLE, group_by_part, part_name
-from fedbus.data.formats.table_files import has_table, read_table, verdict_on
+from fedbus.data.formats.part_names import WHOLE, group_by_part
+from fedbus.data.formats.table_files import has_table, read_table
 from fedbus.data.formats.text_files import read_texts
 from fedbus.data.images.decoding import image_suffixes
-from fedbus.data.images.writing import ImageSource
-from fedbus.data.preparing.class_folders import find_parts, folder_roles, folder_sources, read_text_classes
-from fedbus.data.preparing.joined_tables import read_row_files, read_tables
-from fedbus.data.preparing.named_arrays import is_batch, is_label_name, read_cifar
+from fedbus.data.preparing.cifar import is_batch, read_cifar
+from fedbus.data.preparing.class_folders import read_image_parts
+from fedbus.data.preparing.joined_tables import read_tables
+from fedbus.data.preparing.npy_folders import read_npy_classes
 from fedbus.data.preparing.options import TEXT_OPTIONS, SourceOptions
 from fedbus.data.preparing.parts import Part
-from fedbus.data.preparing.table_images import file_column, table_of
-from fedbus.data.preparing.table_use import find_use, possible_labels
-from fedbus.data.preparing.unlearned import OWN_CODE_HINT, is_sound, sound_error
-from fedbus.data.tables.content import Contents
-from fedbus.data.tables.notation import Notation
-from fedbus.data.tables.table import Table
-from fedbus.data.wording import OTHER_DATA, Note, printable, some_of
+from fedbus.data.preparing.row_files import read_row_files
+from fedbus.data.preparing.table_images import table_of
+from fedbus.data.preparing.table_or_text import check_prose
+from fedbus.data.preparing.text_folders import read_text_classes
+from fedbus.data.preparing.unlearned import is_sound, sound_error
+from fedbus.data.wording import OTHER_DATA, Note, some_of
 
 _MAX_CLASS_FILES = 20
 """Most text files of a folder that may each have one class."""
@@ -48,20 +44,11 @@ _DESCRIPTION_NAME = re.compile(r"(readme|licen[cs]e|notice|changelog).*|index|.*
 """Names of files that describe a dataset."""
 _MAX_OTHER_FILES = 10
 """Most further files in a folder of tables, such as descriptions and programs."""
-_JUDGED_FILES = 50
-"""Number of the largest files of a folder that are judged."""
-_NOTABLE_SHARE = 0.2
-"""Share of a folder's bytes in possible tables above which fedbus asks. A few of many poems look regular by chance."""
-BOXES_REASON = "fedbus classifies whole images and finds no objects in them"
-BOXES_HINT = f"put the images, or their objects cut out, into one folder for each class; {OWN_CODE_HINT}"
 _SOUNDS_PER_IMAGE = 10
 """Recordings for each image above which the images only illustrate a dataset of sound."""
-_PEEK_BYTES = 1 << 16
-"""Bytes that are read at each end of a file. COCO lists its images first, and its boxes last."""
-_PEEKED_FILES = 5
-"""Files of each folder that are read. Images without objects have files without boxes."""
-_YOLO_LINE = re.compile(rb"\d+(?: +[01](?:\.\d+)?(?:e-\d+)?){4,}")
-"""A class id and the coordinates of a box or an outline, as shares of the image's size."""
+
+_ListFiles = Callable[[], Iterable[Path]]
+"""Starts a lazy listing. Most checks stop at the first file that does not fit, and a folder can have 100,000 images."""
 
 
 def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None, note: Note) -> Mapping[str, Part]:
@@ -71,70 +58,94 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
     """
 
     def files() -> Iterable[Path]:
-        # Each listing ends at the first file that does not fit, because a folder can have 100,000 images.
         return (file.path for file in files_below(folder, leave_out=leave_out))
 
-    first = list(islice(files(), _LISTED_FILES))
-    has_images = any(path.suffix.lower() in image_suffixes() and not array_format(path) for path in first)
-    candidates = [path for path in first if not has_images or path.parent == folder]
+    first_files = list(islice(files(), _LISTED_FILES))
+    has_images = any(map(_is_image, first_files))
+
+    # 1. MNIST or CIFAR. In a folder with image files, only the top level is searched for them.
+    candidates = first_files
+    if has_images:
+        candidates = [path for path in first_files if path.parent == folder]
     if published := _read_published(folder, candidates, options):
         return published
-    data = [path for path in first if not _DESCRIPTION_NAME.fullmatch(path.name)]
-    may_have_tables = not has_images and options.read_as != "text" and options.speaker is None
-    if may_have_tables:
-        if (
-            len(first) < _LISTED_FILES
-            and data
-            and not options.wants_windows
-            and (by_row := read_row_files(folder, data, options))
-        ):
-            return by_row
-        if data and all(path.suffix == ".npy" for path in data):
-            return {WHOLE: _classes_of_arrays(folder, [path for path in files() if path.suffix == ".npy"], options)}
-    if may_have_tables and (tables := _tables_in(files(), options, note)):
-        with converting(folder):
-            return _table_parts(folder, tables, options, note)
-    if not (has_images or options.wants_windows):
-        undescribed = (path for path in files() if not _DESCRIPTION_NAME.fullmatch(path.name))
-        if classified := read_text_classes(folder, undescribed, options, note):
+
+    # 2. Tables or arrays.
+    if not has_images and options.read_as != "text" and options.speaker is None:
+        tables = _read_tabular(folder, files, first_files, options, note)
+        if tables:
+            return tables
+
+    # 3. Texts to classify, or else prose for a language model.
+    if not has_images and not options.wants_windows:
+        classified = read_text_classes(folder, _without_descriptions(files()), options, note)
+        if classified:
             return classified
     if all(map(is_text, files())):
-        _check_prose(folder, files(), options)
-        options.reject_except(TEXT_OPTIONS, "a folder of text files")
-        texts = read_texts(folder, speaker=options.speaker, leave_out=leave_out, encoding=options.encoding, note=note)
-        if not options.wants_windows and 1 < len(data) <= _MAX_CLASS_FILES and all(it.parent == folder for it in data):
-            note(f"a model learns to continue these texts; if each file has the lines of one class, see {OTHER_DATA}")
-        groups = group_by_part(name for name in texts if not _DESCRIPTION_NAME.fullmatch(name))
-        # Among other texts, "train" and "test" are words of a title.
-        groups = groups if groups and WHOLE not in groups else {WHOLE: list(texts)}
-        return {part: {name: texts[name] for name in names} for part, names in groups.items()}
-    if any(is_sound(path.name) for path in first):
-        endings = [path.suffix.lower() for path in files() if {*options.without}.isdisjoint(path.parts)]
-        if sum(map(is_sound, endings)) > _SOUNDS_PER_IMAGE * sum(ending in image_suffixes() for ending in endings):
-            raise sound_error(folder)
-    if options.label and (table := table_of((path.name for path in first), folder)):
-        note(f"{table} chooses the images and their labels; to use another table, prepare that file")
-        return {WHOLE: read_table(table, encoding=options.encoding, sheet=options.sheet)}
-    options.reject_except(
-        ("classes_from", "without", *["speaker"] * has_images), "a folder with files that are not text"
-    )
-    return _image_parts(folder, files(), options, leave_out, note)
+        check_prose(folder, files(), options)
+        return _read_prose(folder, first_files, options, leave_out, note)
+
+    # 4. Sound, which is refused.
+    if any(is_sound(path.name) for path in first_files):
+        _refuse_if_mostly_sound(folder, files(), options)
+
+    # 5. Images, with labels from a table or else from their folders.
+    if options.label:
+        table = table_of((path.name for path in first_files), folder)
+        if table:
+            note(f"{table} chooses the images and their labels; to use another table, prepare that file")
+            return {WHOLE: read_table(table, encoding=options.encoding, sheet=options.sheet)}
+    allowed = ["classes_from", "without"]
+    if has_images:
+        # This is --user-pattern, which also finds users in the names of images.
+        allowed.append("speaker")
+    options.reject_except(allowed, "a folder with files that are not text")
+    return read_image_parts(folder, files(), options, leave_out, note)
+
+
+def _is_image(path: Path) -> bool:
+    return path.suffix.lower() in image_suffixes() and not array_format(path)
+
+
+def _without_descriptions(files: Iterable[Path]) -> Iterator[Path]:
+    return (path for path in files if not _DESCRIPTION_NAME.fullmatch(path.name))
 
 
 def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions) -> Mapping[str, Part]:
     """Return the parts of CIFAR, MNIST or a dataset like it, in the folder or below it, as torchvision stores them."""
-    places = {path.parent for path in files if is_mnist_images(path) or is_batch(path)}
-    places = {place for place in places if places.isdisjoint(place.parents)}
-    if len(places) > 1:
-        names = sorted(map(str, places))
+    published = filter(lambda path: is_mnist_images(path) or is_batch(path), files)
+    parents = {path.parent for path in published}
+    outermost = {parent for parent in parents if parents.isdisjoint(parent.parents)}
+    if not outermost:
+        return {}
+    if len(outermost) > 1:
+        names = sorted(map(str, outermost))
         raise PreparationError(
             f"{folder} has several datasets: {some_of(names)}", hint=f"prepare one of them, such as {quote(names[0])}"
         )
-    for place in places:
-        if any(map(is_batch, place.iterdir())):
-            return read_cifar(place, options)
-        options.reject_except((), "IDX files")
-        return read_mnist_folder(place)
+    (dataset,) = outermost
+    if any(map(is_batch, dataset.iterdir())):
+        return read_cifar(dataset, options)
+    options.reject_except((), "IDX files")
+    return read_mnist_folder(dataset)
+
+
+def _read_tabular(
+    folder: Path, files: _ListFiles, first_files: Sequence[Path], options: SourceOptions, note: Note
+) -> Mapping[str, Part]:
+    """Read files that belong together row by row, NPY files of classes, or tables with the same columns."""
+    data_files = list(_without_descriptions(first_files))
+    is_fully_listed = len(first_files) < _LISTED_FILES
+    if data_files and is_fully_listed and not options.wants_windows:
+        by_row = read_row_files(folder, data_files, options)
+        if by_row:
+            return by_row
+    if data_files and all(path.suffix == ".npy" for path in data_files):
+        npy_files = [path for path in files() if path.suffix == ".npy"]
+        return {WHOLE: read_npy_classes(folder, npy_files, options)}
+    if tables := _tables_in(files(), options, note):
+        with converting(folder):
+            return _table_parts(folder, tables, options, note)
     return {}
 
 
@@ -142,10 +153,13 @@ def _tables_in(files: Iterable[Path], options: SourceOptions, note: Note) -> lis
     """Return the tables of a folder, unless it has many other files, or these are texts and larger than the tables."""
     tables: list[Path] = []
     others: list[Path] = []
-    for path in files:
-        if not _DESCRIPTION_NAME.fullmatch(path.name):
-            (tables if options.read_as == "table" or has_table(path) else others).append(path)
-        if len(others) > _MAX_OTHER_FILES or (others and (options.tokens or options.tokenizer or options.classes_from)):
+    expects_texts = options.tokens or options.tokenizer or options.classes_from
+    for path in _without_descriptions(files):
+        if options.read_as == "table" or has_table(path):
+            tables.append(path)
+            continue
+        others.append(path)
+        if expects_texts or len(others) > _MAX_OTHER_FILES:
             return []
     texts = list(filter(is_text, others))
     if not tables or (others and _size(texts) >= _size(tables)):
@@ -160,6 +174,7 @@ def _size(files: Iterable[Path]) -> int:
 
 
 def _table_parts(folder: Path, files: Sequence[Path], options: SourceOptions, note: Note) -> dict[str, Part]:
+    """Stack the tables of each part that their paths mention, or else all tables."""
     groups = group_by_part(path.relative_to(folder).as_posix() for path in files)
     if not groups:
         return {WHOLE: read_tables(folder, files, options)}
@@ -169,158 +184,29 @@ def _table_parts(folder: Path, files: Sequence[Path], options: SourceOptions, no
     return {part: read([folder / name for name in names]) for part, names in groups.items()}
 
 
-def _classes_of_arrays(folder: Path, files: Sequence[Path], options: SourceOptions) -> Table:
-    """Return the examples of NPY files: one for each file in folders of classes, or else one class for each file."""
-    names = [path.relative_to(folder) for path in files]
-    notes: list[str] = []
-    roles = folder_roles(names, options.classes_from, notes.append)
-    labels, users = zip(*(roles[name.parts[:-1]] for name in names), strict=True)
-    is_single = len({*labels} - {None}) > 1
-    if not is_single:
-        labels, users = tuple(printable(name.stem) for name in names), ()
-    is_unclear = not is_single and any(
-        part_name(str(name)).part or is_label_name(name.stem) or not part_name(name.stem).words - {"x"}
-        for name in names
-    )
-    with converting(folder):
-        arrays = [] if is_unclear else [found.get("x", np.empty(0)) for found in read_npy_files(files)]
-    arrays = [array[None] if is_single else array for array in arrays]
-    if len(arrays) < 2 or len({array.shape[1:] for array in arrays}) > 1:
-        raise TableError(
-            f"it is not clear how the NPY files in {folder} belong together: {some_of(list(map(str, names)))}",
-            hint="save examples of one shape as x.npy, and their labels as y.npy",
-        )
-    counts = list(map(len, arrays))
-    cells = {"label": labels, **({"user": users} if any(users) else {})}
-    columns = {name: np.repeat(np.array(values, object), counts) for name, values in cells.items()}
-    return Table(
-        str(folder),
-        {"x": np.concatenate(arrays), **columns},
-        numbers=np.concatenate([np.arange(1, count + 1) for count in counts]),
-        files=[printable(name.as_posix()) for name, count in zip(names, counts, strict=True) for _ in range(count)],
-        user="user" if any(users) else None,
-        notes=(*notes, "each file has one example" if is_single else "each file has the examples of one class"),
-    )
-
-
-def _image_parts(
-    folder: Path, files: Iterable[Path], options: SourceOptions, leave_out: Path | None, note: Note
+def _read_prose(
+    folder: Path, first_files: Sequence[Path], options: SourceOptions, leave_out: Path | None, note: Note
 ) -> dict[str, Part]:
+    """Read all files as texts that a language model learns to continue."""
+    options.reject_except(TEXT_OPTIONS, "a folder of text files")
+    texts = read_texts(folder, speaker=options.speaker, leave_out=leave_out, encoding=options.encoding, note=note)
+
+    data_files = list(_without_descriptions(first_files))
+    is_flat = all(path.parent == folder for path in data_files)
+    if not options.wants_windows and is_flat and 1 < len(data_files) <= _MAX_CLASS_FILES:
+        note(f"a model learns to continue these texts; if each file has the lines of one class, see {OTHER_DATA}")
+
+    groups = group_by_part(name for name in texts if not _DESCRIPTION_NAME.fullmatch(name))
+    # Among other texts, "train" and "test" are words of a title.
+    if not groups or WHOLE in groups:
+        groups = {WHOLE: list(texts)}
+    return {part: {name: texts[name] for name in names} for part, names in groups.items()}
+
+
+def _refuse_if_mostly_sound(folder: Path, files: Iterable[Path], options: SourceOptions) -> None:
     skipped = set(options.without)
-    boxes = _find_boxes(path for path in files if not skipped or skipped.isdisjoint(path.relative_to(folder).parts))
-    try:
-        images = folder_sources(
-            folder, leave_out=leave_out, classes_from=options.classes_from, without=options.without, note=note
-        )
-    except QuestionError:
-        _check_boxes(folder, boxes, (), note)
-        raise
-    labels = {image.label for image in images} - {None}
-    # In VOC, the folders have the photos and their masks.
-    if len(labels) < 2 or ("JPEGImages" in labels and options.classes_from is None):
-        _check_boxes(folder, boxes, images, note)
-    if len(labels) < 2 and not boxes and (table := table_of((image.name for image in images), folder)):
-        note(f"{table} names these images; to use its labels, prepare it: {_command(table, leave_out)}")
-    folders = [tuple(image.name.split("/")[:-1]) for image in images]
-    parts = find_parts(set(folders), classes_from=options.classes_from)
-    grouped: dict[str, list[ImageSource]] = {}
-    for image, path in zip(images, folders, strict=True):
-        grouped.setdefault(parts.get(path, WHOLE), []).append(image)
-    return dict(grouped)
-
-
-def _check_boxes(folder: Path, boxes: Mapping[Path, str], images: Sequence[ImageSource], note: Note) -> None:
-    """Raise PreparationError if images have boxes instead of classes. Only note it if the boxes lie among them."""
-    if not boxes:
-        return
-    file, format_ = next(iter(boxes.items()))
-    problem = f"{folder} has boxes in the format of {format_}, such as {printable(file.name)}, but {BOXES_REASON}"
-    places = {(folder / image.name).parent for image in images if Path(image.name).suffix.lower() in image_suffixes()}
-    if places.isdisjoint(path.parent for path in boxes):
-        raise PreparationError(problem, hint=f"{BOXES_HINT}; for a labeller, prepare only the folder with the images")
-    note(f"{problem}; {BOXES_HINT}")
-
-
-def _command(labels: Path, out: Path | None) -> str:
-    """Return the command that prepares images with the labels of a table that names them."""
-    table = read_table(labels)
-    columns = [name for name in table.columns if name != file_column(table, labels.parent)]
-    label = find_use(table, SourceOptions(), labels.parent, note=lambda sentence: None).label
-    label = label or next(iter(possible_labels(Contents(table, Notation()), columns)), None)
-    options = {"-o": out, "--label": label}
-    given = [part for option, value in options.items() if value is not None for part in (option, str(value))]
-    return join(["fedbus", "data", "prepare", str(labels), *given])
-
-
-def is_read_as_table(path: Path, options: SourceOptions) -> bool:
-    """Return whether a file is a table: by the options, or else by its ending and content.
-
-    Raises QuestionError if the file may be a table or prose, and no option decides.
-    """
-    if options.read_as or options.speaker is not None:
-        return options.read_as == "table"
-    if has_table(path):
-        return True
-    if verdict_on(path) == "text" or _has_text_options(options):
-        return False
-    if options.column_names:
-        return True
-    raise _question(
-        f"{path} may be a table or a text: its lines are regular, but not clearly rows",
-        "add --read-as table, or --read-as text for a model that learns to continue it",
-    )
-
-
-def _check_prose(folder: Path, files: Iterable[Path], options: SourceOptions) -> None:
-    """Raise QuestionError if a notable part of a folder of text files may be tables, and no option decides."""
-    if options.read_as == "text" or _has_text_options(options):
-        return
-    sizes = dict(sorted(((path, path.stat().st_size) for path in files), key=lambda pair: -pair[1])[:_JUDGED_FILES])
-    tables = [path for path in sizes if verdict_on(path) != "text"]
-    if sum(sizes[path] for path in tables) > _NOTABLE_SHARE * sum(sizes.values()):
-        raise _question(
-            f"{folder} may have tables: {some_of([path.name for path in tables])}",
-            "prepare one of them alone, add --read-as table to join them, or --read-as text for a model that learns "
-            "to continue all files",
-        )
-
-
-def _has_text_options(options: SourceOptions) -> bool:
-    """Return whether the options ask for windows of text."""
-    given = (options.speaker, options.tokens, options.stride, options.tokenizer)
-    return not options.column_names and any(option is not None for option in given)
-
-
-def _question(message: str, hint: str) -> QuestionError:
-    return QuestionError(message, hint=hint, option="read_as", choices=("table", "text"))
-
-
-def box_format(path: Path) -> str | None:
-    """Return "YOLO", "VOC" or "COCO" if a file describes boxes in this format."""
-    suffix = path.suffix.lower()
-    if suffix not in (".txt", ".yaml", ".xml", ".json") or not path.is_file():
-        return None
-    with suppress(OSError), path.open("rb") as stream:
-        start = stream.read(_PEEK_BYTES)
-        stream.seek(max(0, stream.seek(0, os.SEEK_END) - _PEEK_BYTES))
-        ends = start + stream.read()
-        if suffix == ".xml" and b"<annotation" in start and b"<bndbox>" in start:
-            return "VOC"
-        if suffix == ".json" and all(key in ends for key in (b'"bbox"', b'"image_id"', b'"images"', b'"categories"')):
-            return "COCO"
-        if suffix == ".yaml" and all(re.search(rb"(?m)^%s:" % key, start) for key in (b"names", b"train", b"val")):
-            return "YOLO"
-        if suffix == ".txt" and b"." in start and _YOLO_LINE.fullmatch(start.partition(b"\n")[0].strip()):
-            return "YOLO"
-    return None
-
-
-def _find_boxes(files: Iterable[Path]) -> dict[Path, str]:
-    """Return the format of the first files with boxes in each folder."""
-    peeked: Counter[tuple[Path, str]] = Counter()
-    found = {}
-    for path in files:
-        peeked[path.parent, path.suffix] += 1
-        if peeked[path.parent, path.suffix] <= _PEEKED_FILES and (format_ := box_format(path)):
-            found[path] = format_
-    return found
+    endings = [path.suffix.lower() for path in files if skipped.isdisjoint(path.parts)]
+    sounds = sum(map(is_sound, endings))
+    images = sum(ending in image_suffixes() for ending in endings)
+    if sounds > _SOUNDS_PER_IMAGE * images:
+        raise sound_error(folder)

@@ -1,4 +1,8 @@
-"""Turn arrays and the datasets of torch and Hugging Face into tables, without importing these libraries."""
+"""Turn the Python objects that somebody passes to `fedbus.prepare` into tables, as if they had been read from files.
+
+These are pairs (x, y), dictionaries of columns or of splits, data frames, and datasets of torch and Hugging Face. They
+are recognised by their attributes, so that none of these libraries has to be installed or imported.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +30,10 @@ _NAME = "the dataset"
 _HINT = f"pass (x, y), a dict of columns, or a dataset with a length whose items are pairs or dicts: see {OTHER_DATA}"
 _MIN_SIDE = 8
 """Fewest pixels on a side of an image. Narrower arrays are signals."""
+_CHANNELS = (1, 3)
+"""Numbers of channels of grey and of RGB images."""
+_PixelRanges = dict[str, tuple[Any, Any]]
+"""The values that become black and white, by column. The first part sets them, so that all parts are scaled alike."""
 
 
 def with_tables(request: Preparation, users: Any = None) -> Preparation:
@@ -35,18 +43,22 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
     """
     source: Any = request.source
     held_out: Any = request.held_out
-    ranges: dict[str, Any] = {}
+    ranges: _PixelRanges = {}
     if not isinstance(source, Path):
-        parts, notes = _parts(source, request, ranges, users), list[str]()
-        if isinstance(held_out, float) or request.split or (request.latest and held_out is None):
+        parts = _parts(source, request, ranges, users)
+        notes: list[str] = []
+        divides_anew = isinstance(held_out, float) or request.split or (request.latest and held_out is None)
+        if divides_anew:
             source = merge_parts(Path(_NAME), parts, request, notes.append)
         elif held_out is None:
-            source, held_out, *_ = *choose_parts(Path(_NAME), parts, request, notes.append), None
+            source, *for_evaluation = choose_parts(Path(_NAME), parts, request, notes.append)
+            held_out = for_evaluation[0] if for_evaluation else None
         else:
             source = parts.get(TRAIN, next(iter(parts.values())))
         source = source.noting(*notes)
         # The second of a pair is the label, even if an input has a usual name of labels.
-        request = replace(request, label=request.label or (None if request.text else source.label))
+        if not request.label:
+            request = replace(request, label=None if request.text else source.label)
     elif users is not None:
         raise TableError(f"{source} is not in memory, so user must be the name of a column")
     if not isinstance(held_out, float | Path | Table | None):
@@ -54,20 +66,36 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
     return replace(request, source=source, held_out=held_out)
 
 
-def _parts(source: Any, options: SourceOptions, ranges: dict[str, Any], users: Any = None) -> dict[str, Table]:
+def _parts(source: Any, options: SourceOptions, ranges: _PixelRanges, users: Any = None) -> dict[str, Table]:
+    """Return a table for each part of an object, such as train and test."""
     if isinstance(source, Mapping) and TRAIN in source:
-        splits = {found.part: source[name] for name in (TRAIN, *source) if not (found := part_name(name)).rest}
-        return {part: table for part in splits for table in _parts(splits[part], options, ranges, users).values()}
+        tables = {}
+        for part, split in _splits(source).items():
+            for table in _parts(split, options, ranges, users).values():
+                tables[part] = table
+        return tables
     table = _table(source)
     if users is not None:
         table = replace(table.with_columns({**table.columns, "user": _column("user", users)}), user="user")
-        if len(users) != (rows := len(next(iter(table.columns.values())))):
+        rows = len(next(iter(table.columns.values())))
+        if len(users) != rows:
             raise TableError(f"user has {len(users)} entries for {rows} examples", hint="name the user of each example")
     if _is_frame(source):
         return {TRAIN: table}
-    if not (table.user or options.user) and "user" in {*table.columns} - {*options.column_names}:
+    has_free_user_column = "user" in table.columns and "user" not in options.column_names
+    if has_free_user_column and not table.user and not options.user:
         table = replace(table, user="user")
-    return {part: _with_pixels(found, ranges) for part, found in array_parts(table, options).items()}
+    return {part: _with_pixels(arrays, ranges) for part, arrays in array_parts(table, options).items()}
+
+
+def _splits(source: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the entries whose keys only name a part, as "val" does. The one for training comes first."""
+    splits = {}
+    for key in (TRAIN, *source):
+        parsed = part_name(key)
+        if not parsed.rest:
+            splits[parsed.part] = source[key]
+    return splits
 
 
 def _is_frame(source: Any) -> bool:
@@ -75,9 +103,12 @@ def _is_frame(source: Any) -> bool:
 
 
 def _table(source: Any) -> Table:
+    """Return the columns of one object. The second item of a pair becomes the label."""
     if _is_frame(source):
         return table_of_frame(source)
-    features = source.features.to_dict() if hasattr(source, "with_transform") and hasattr(source, "features") else {}
+    is_hugging_face = hasattr(source, "with_transform") and hasattr(source, "features")
+    features = source.features.to_dict() if is_hugging_face else {}
+    # A dataset with a transform has the format "custom", and has to be read item by item.
     if features and source.format["type"] != "custom":
         # Images and sound stay encoded.
         source = source.select_columns(source.format["columns"]).to_dict()
@@ -88,54 +119,77 @@ def _table(source: Any) -> Table:
         if _is_frame(values) and not is_label_name(str(name)):
             columns |= table_of_frame(values).columns
         elif hasattr(values, "__len__") and not isinstance(values, str):
-            columns[f"{name}_" if name in columns else str(name)] = _column(name, values)
+            unique_name = f"{name}_" if name in columns else str(name)
+            columns[unique_name] = _column(name, values)
     if not any(map(len, columns.values())):
         raise TableError(f"{_NAME} has no examples", hint=_HINT)
     if [*columns] == ["x", "y"] and all(isinstance(cell, str) for cell in columns["x"]):
         columns = {"text": columns["x"], "y": columns["y"]}
-    return replace(with_features(_NAME, columns, features), label=[*columns][-1] if type(source) is tuple else None)
+    label = list(columns)[-1] if type(source) is tuple else None
+    return replace(with_features(_NAME, columns, features), label=label)
 
 
 def _items(dataset: Any) -> dict[str, Any]:
     """Return the columns of a dataset's items, and its class names if it has them as in torchvision."""
     if not (hasattr(dataset, "__len__") and hasattr(dataset, "__getitem__")):
         raise TableError(f"cannot read examples by their index from this {type(dataset).__name__}", hint=_HINT)
-    rows = [{name: _cell(cell) for name, cell in _named(dataset[at]).items()} for at in range(len(dataset))]
-    columns = {name: [row.get(name) for row in rows] for name in dict.fromkeys(key for row in rows for key in row)}
+    rows = []
+    for index in range(len(dataset)):
+        rows.append({name: _cell(cell) for name, cell in _named(dataset[index]).items()})
+    names = dict.fromkeys(name for row in rows for name in row)
+    columns = {name: [row.get(name) for row in rows] for name in names}
+
+    # A `Subset` of torch wraps the dataset that has the class names.
     while hasattr(dataset, "indices") and hasattr(dataset, "dataset"):
         dataset = dataset.dataset
-    names = None if getattr(dataset, "target_transform", None) else getattr(dataset, "classes", None)
-    return {**columns, "classes": [*map(str, names)]} if isinstance(names, list | tuple) else columns
+    if getattr(dataset, "target_transform", None):
+        # The labels may no longer be positions in the list of classes.
+        return columns
+    classes = getattr(dataset, "classes", None)
+    if isinstance(classes, list | tuple):
+        columns["classes"] = list(map(str, classes))
+    return columns
 
 
 def _named(item: Any) -> Mapping[Any, Any]:
-    if not (isinstance(item, Mapping) or (isinstance(item, tuple | list) and len(item) == 2)):
-        raise TableError(f"cannot tell inputs and label apart in this {type(item).__name__}", hint=_HINT)
-    return item if isinstance(item, Mapping) else {"x": item[0], "y": item[1]}
+    """Return a mapping as it is, and a pair with the names x and y. Raise TableError for anything else."""
+    if isinstance(item, Mapping):
+        return item
+    if isinstance(item, tuple | list) and len(item) == 2:
+        return {"x": item[0], "y": item[1]}
+    raise TableError(f"cannot tell inputs and label apart in this {type(item).__name__}", hint=_HINT)
 
 
 def _cell(value: Any) -> Any:
+    """Convert a value into a cell. Tensors become arrays, and images are encoded as the library `datasets` does it."""
     if isinstance(value, Image.Image):
-        stream, format_ = io.BytesIO(), "PNG" if value.mode in ("L", "P", "RGB", "RGBA") else "TIFF"
+        stream = io.BytesIO()
+        format_ = "PNG" if value.mode in ("L", "P", "RGB", "RGBA") else "TIFF"
         value.save(stream, format_, compress_level=1, exif=value.getexif())
         value = stream.getvalue()
     if isinstance(value, bytes):
         return {"bytes": value, "path": None}
     if hasattr(value, "__array__"):
-        # A dataset may fill the same array for each item.
-        return array if (array := np.array(dense(value))).ndim else array.item()
+        # This copies the values, because a dataset may fill the same array for each item.
+        array = np.array(dense(value))
+        return array if array.ndim else array.item()
     return value
 
 
 def _column(name: str, values: Any) -> NDArray[Any]:
+    """Convert a series, a tensor, an array or a list into an array [n, ...]. Raise TableError if that is impossible."""
     if isinstance(values, Mapping) or hasattr(values, "with_transform"):
         raise TableError(f"{name} is not a column, and there is no split {TRAIN!r}", hint=_HINT)
     if hasattr(values, "to_frame"):
         (values,) = table_of_frame(values.to_frame()).columns.values()
-    if hasattr(values, "shape") and (values := np.asarray(dense(values))).dtype.kind in "biufM":
-        return np.atleast_1d(values)
-    if isinstance(values, np.ndarray):
-        values = (np.char.decode(values, "utf-8", "replace") if values.dtype.kind == "S" else values).tolist()
+    if hasattr(values, "shape"):
+        values = np.asarray(dense(values))
+        # Truth values, numbers and dates need no conversion.
+        if values.dtype.kind in "biufM":
+            return np.atleast_1d(values)
+        if values.dtype.kind == "S":
+            values = np.char.decode(values, "utf-8", "replace")
+        values = values.tolist()
     cells = [*map(_cell, values)]
     if not any(isinstance(cell, np.ndarray) for cell in cells):
         return as_column(cells)
@@ -144,19 +198,28 @@ def _column(name: str, values: Any) -> NDArray[Any]:
     return np.stack(cells)
 
 
-def _with_pixels(table: Table, ranges: dict[str, Any]) -> Table:
-    """Return a table whose arrays of images have bytes. `ranges` keeps black and white for the next parts."""
+def _with_pixels(table: Table, ranges: _PixelRanges) -> Table:
+    """Convert the columns that look like images to uint8 [n, height, width, channels], and add them to `ranges`."""
     for name, array in table.columns.items():
         if array.ndim != 4 or array.dtype in (np.uint8, object) or not np.isfinite(array).all():
             continue
-        images = np.moveaxis(array, 1 if array.shape[1] in (1, 3) else 3, 3).astype(np.float32)
-        if images.shape[3] not in (1, 3) or min(images.shape[1:3]) < _MIN_SIDE:
+        channel_axis = 1 if array.shape[1] in _CHANNELS else 3
+        images = np.moveaxis(array, channel_axis, 3).astype(np.float32)
+        if images.shape[3] not in _CHANNELS or min(images.shape[1:3]) < _MIN_SIDE:
             continue
-        # Each channel has its own range, which undoes the usual normalisation.
-        low, high = images.min(axis=(0, 1, 2)), images.max(axis=(0, 1, 2))
-        usual = [(0, white) for white in (1, 255) if low.min() >= 0 and white / 2 < high.max() <= white]
-        low, high = ranges.setdefault(name, usual[0] if usual else (low, np.where(high > low, high, low + 1)))
+        low, high = ranges.setdefault(name, _black_and_white(images))
         pixels = ((images - low) * (255 / (high - low))).round().clip(0, 255).astype(np.uint8)
         note = f"{name} has images, in which {np.min(low):.3g} became black and {np.max(high):.3g} white"
         table = table.with_columns({**table.columns, name: pixels}).noting(note)
     return table
+
+
+def _black_and_white(images: NDArray[np.float32]) -> tuple[Any, Any]:
+    """Return 0 and 1, or 0 and 255, if the images seem to use that range. Otherwise, return each channel's extremes."""
+    low = images.min(axis=(0, 1, 2))
+    high = images.max(axis=(0, 1, 2))
+    for white in (1, 255):
+        if low.min() >= 0 and white / 2 < high.max() <= white:
+            return 0, white
+    # A range for each channel undoes the usual normalisation. A constant channel must not cause a division by zero.
+    return low, np.where(high > low, high, low + 1)

@@ -1,24 +1,23 @@
-"""Arrange named arrays as tables: find their parts, their label and its class names, and the axis of their examples.
+"""Arrange named arrays, such as those of an NPZ or HDF5 file, as tables with one row for each example.
 
-CIFAR-10 and CIFAR-100 are published as batches of such arrays: as pickles, binary files or files of MATLAB.
+The readers return such a file as a `Table` whose "columns" are its arrays, whatever their lengths and shapes. The names
+show what the arrays are: ``y_train`` has the labels of the training part, ``classes`` the class names, and ``subject``
+the user to whom each row belongs. The options `--label`, `--column` and `--without` override these guesses.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
-from pathlib import Path
 from shlex import quote
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.class_names import make_unique
 from fedbus.data.errors import TableError
-from fedbus.data.formats.arrays import MAX_BYTES, Arrays, array_format, read_arrays
-from fedbus.data.formats.part_names import TEST, TRAIN, WHOLE, group_by_part, part_name
+from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.unlearned import MASKS_REASON, OWN_CODE_HINT
 from fedbus.data.tables.label import LABEL_NAMES, usual_label
@@ -29,25 +28,24 @@ _USER_NAMES = {"user", "users", "subject", "subjects", "client", "clients", "pat
 _CLASS_NAMES = ("classes", "list_classes", "class_names", "label_names", "target_names")
 _SVHN_SHAPE = (32, 32, 3)
 """Shape of the images of SVHN, whose files have the examples on the last axis, and the label 10 for the digit 0."""
-_BATCH_NAME = re.compile(r"(data_batch_\d|test_batch|train|test)(\.bin|\.mat)?")
-_PLANES = (3, 32, 32)
-"""An image has its red, green and blue values one after the other."""
-_PIXELS = 3 * 32 * 32
-_NAME_LISTS = {"labels": "label_names", "fine_labels": "fine_label_names", "coarse_labels": "coarse_label_names"}
-"""Name of the list of class names, for each array of labels."""
 
 
 def is_label_name(name: str) -> bool:
     """Return whether an array or a file has labels by its name, as ``y_train`` and ``fine_labels`` do."""
     words = part_name(name).words
     is_usual = len(words) == 1 and words <= {*LABEL_NAMES, "gnd"}
-    return is_usual or ("names" not in words and not words.isdisjoint({"label", "labels", "targets"}))
+    mentions_labels = not words.isdisjoint({"label", "labels", "targets"})
+    # `label_names` lists the classes.
+    return is_usual or (mentions_labels and "names" not in words)
 
 
 def user_among(names: Iterable[str]) -> str | None:
     """Return the first name that means the user of each row, such as ``subject_train`` or ``client_id``."""
-    words = {name: part_name(name).words - {"id", "ids"} for name in names}
-    return next((name for name in words if len(words[name]) == 1 and words[name] <= _USER_NAMES), None)
+    for name in names:
+        words = part_name(name).words - {"id", "ids"}
+        if len(words) == 1 and words <= _USER_NAMES:
+            return name
+    return None
 
 
 def array_parts(table: Table, options: SourceOptions) -> dict[str, Table]:
@@ -58,18 +56,23 @@ def array_parts(table: Table, options: SourceOptions) -> dict[str, Table]:
 
     Raises TableError if the arrays have no labels that fit their examples.
     """
-    groups = group_by_part(name for name in table.columns if not (name in options.without and part_name(name).part))
-    labelled = [part for part, names in groups.items() if any(map(is_label_name, names))]
-    named = {*options.column_names}.difference(options.without).intersection(table.columns)
-    if TRAIN not in labelled or any(part_name(name).part for name in named):
+    excluded = {name for name in options.without if part_name(name).part != WHOLE}
+    groups = group_by_part(name for name in table.columns if name not in excluded)
+    has_training_labels = any(map(is_label_name, groups.get(TRAIN, ())))
+    chosen = set(options.column_names).difference(options.without).intersection(table.columns)
+    options_choose_part = any(part_name(name).part != WHOLE for name in chosen)
+    if not has_training_labels or options_choose_part:
         return {WHOLE: arranged(table, options)}
+
     groups.pop(WHOLE, None)
-    shared = {name: array for name, array in table.columns.items() if not any(name in own for own in groups.values())}
+    in_parts = {name for names in groups.values() for name in names}
+    # Each part also gets the arrays that belong to none, such as the class names.
+    shared = {name: array for name, array in table.columns.items() if name not in in_parts}
     parts = {}
     for part, names in groups.items():
         columns = {part_name(name).rest or "x": table.columns[name] for name in names}
         parts[part] = replace(table.with_columns({**columns, **shared}), user=user_among(columns))
-    return {part: arranged(found, options, needs_label=part == TRAIN) for part, found in parts.items()}
+    return {part: arranged(arrays, options, needs_label=part == TRAIN) for part, arrays in parts.items()}
 
 
 def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) -> Table:
@@ -82,65 +85,133 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
     """
     table = table.naming(options.column_names)
     columns = {name: _channels_last(array) for name, array in table.columns.items()}
-    names = next((columns.pop(name) for name in _CLASS_NAMES if _are_class_names(columns, name, options)), None)
-    wanted = [name for name in columns if name not in options.without]
-    unchosen = [name for name in wanted if name not in options.column]
-    labels = [name for name in unchosen if is_label_name(name)]
-    label = options.label or table.label or usual_label(unchosen) or _only_label(labels, columns)
-    part = part_name(label or "").part
-    foreign = [name for name in unchosen if part and part_name(name).part not in (WHOLE, part)]
-    inputs = [name for name in wanted if name not in (label, *foreign) and name in (options.column or wanted)]
-    if needs_label and len(wanted) < 2 and not any(columns[name].dtype == object for name in wanted):
-        raise TableError(
-            f"{table.source} needs an array of examples and one of labels, but has {_shapes_text(columns)}",
-            hint="prepare the folder with both files, or save both in one: numpy.savez(FILE, x=..., y=...)",
-        )
-    if needs_label and label is None and len(inputs) > 1 and all(columns[name].ndim > 2 for name in inputs):
-        problem = f"{table.source} has {_shapes_text(columns)} and no labels; if some are masks, {MASKS_REASON}"
-        raise TableError(problem, hint=f"add an array y with one label for each example; {OWN_CODE_HINT}")
-    if label not in columns or not inputs:
-        return table.with_columns(_filled(columns, options, max((len(columns[name]) for name in wanted), default=0)))
-    main = max(inputs, key=lambda name: columns[name].size)
+    class_names = _pop_class_names(columns, options)
+    roles = _find_roles(columns, table.label, options)
+    if needs_label:
+        _check_labels_possible(table.source, columns, roles)
+    label = roles.label
+    if label not in columns or not roles.inputs:
+        # Later steps look for the label, as they do in any other table.
+        longest = max((len(columns[name]) for name in roles.wanted), default=0)
+        return table.with_columns(_blank_excluded(columns, options, longest))
+
+    # 1. The largest input has the examples. Give it and the labels one row for each example.
+    main = max(roles.inputs, key=lambda name: columns[name].size)
     is_images = columns[main].dtype == np.uint8 and columns[main].ndim > 2
     columns[label] = _one_label(table.source, label, columns[label], is_images=is_images)
-    rows, notes = len(columns[label]), []
-    if len(columns[main]) != rows == columns[main].shape[-1] and table.source.lower().endswith(".mat"):
+    rows = len(columns[label])
+    notes = []
+    has_examples_last = len(columns[main]) != rows and columns[main].shape[-1] == rows
+    if has_examples_last and table.source.lower().endswith(".mat"):
         columns[main] = np.moveaxis(columns[main], -1, 0)
-        if columns[main].shape[1:] == _SVHN_SHAPE and columns[label].dtype != object and columns[label].max() == 10:
+        if _is_svhn(columns[main], columns[label]):
             columns[label] = columns[label] % 10
             notes.append("the label 10 stands for the digit 0, as in SVHN")
     if len(columns[main]) != rows:
         raise _lengths_error(table.source, main, len(columns[main]), label, rows)
-    unnamed = [name for name in wanted if name not in (label, main, *options.column_names)]
-    if others := [name for name in unnamed if len(columns[name]) != rows or name in foreign]:
-        notes.append(f"left out, because they do not belong to the rows of {label}: {some_of(others)}")
-    if further := [name for name in unnamed if is_images and name in labels and name not in others]:
-        notes.append(
-            f"the images have further labels, which are left out; to use them instead: --label {quote(further[0])}"
-        )
-    kept = _filled({name: columns[name] for name in columns if name not in (*others, *further)}, options, rows)
-    if unequal := [name for name, array in kept.items() if len(array) != rows]:
-        raise _lengths_error(table.source, unequal[0], len(kept[unequal[0]]), label, rows)
+
+    # 2. Leave out the arrays that do not fit, unless an option names them.
+    unrelated = []
+    further_labels = []
+    for name in roles.wanted:
+        if name in (label, main, *options.column_names):
+            continue
+        if len(columns[name]) != rows or name in roles.of_other_parts:
+            unrelated.append(name)
+        elif is_images and is_label_name(name):
+            further_labels.append(name)
+    if unrelated:
+        notes.append(f"left out, because they do not belong to the rows of {label}: {some_of(unrelated)}")
+    if further_labels:
+        option = f"--label {quote(further_labels[0])}"
+        notes.append(f"the images have further labels, which are left out; to use them instead: {option}")
+    for name in (*unrelated, *further_labels):
+        del columns[name]
+    columns = _blank_excluded(columns, options, rows)
+    for name, array in columns.items():
+        if len(array) != rows:
+            raise _lengths_error(table.source, name, len(array), label, rows)
+
+    # 3. Name the classes.
     classes = dict(table.classes)
-    if names is not None and columns[label].dtype.kind in "iu" and {*columns[label].tolist()} <= {*range(len(names))}:
-        classes[label] = make_unique(map(str, names.tolist()))
-    return replace(table.with_columns(kept), label=label, classes=classes).noting(*notes)
+    if class_names is not None and _are_indices(columns[label], len(class_names)):
+        classes[label] = make_unique(map(str, class_names.tolist()))
+    return replace(table.with_columns(columns), label=label, classes=classes).noting(*notes)
 
 
-def _only_label(labels: list[str], columns: Mapping[str, NDArray[Any]]) -> str | None:
-    """Return the array with labels by a less usual name. Beside x and z, the array y has coordinates."""
-    return labels[0] if len(labels) == 1 and not {"x", "z"} <= {name.lower() for name in columns} else None
+class _Roles(NamedTuple):
+    """Names of arrays, by what the arrays are for.
+
+    Attributes:
+        wanted: all arrays that `--without` does not exclude.
+        label: the array with the labels, if an option or a name shows it.
+        of_other_parts: arrays of another part than the label, such as x_test for the label y_train.
+        inputs: the remaining arrays, or those of them that `--column` chooses.
+    """
+
+    wanted: list[str]
+    label: str | None
+    of_other_parts: list[str]
+    inputs: list[str]
 
 
-def _are_class_names(columns: Mapping[str, NDArray[Any]], name: str, options: SourceOptions) -> bool:
-    array = columns.get(name)
-    if array is None or array.dtype != object or array.ndim > 1 or name in options.column_names:
-        return False
-    return len({*array.tolist()}) == len(array) and any(is_label_name(other) for other in columns if other != name)
+def _find_roles(names: Collection[str], declared_label: str | None, options: SourceOptions) -> _Roles:
+    wanted = [name for name in names if name not in options.without]
+    unchosen = [name for name in wanted if name not in options.column]
+    label = options.label or declared_label or usual_label(unchosen) or _only_label(unchosen, names)
+    label_part = part_name(label or "").part
+    of_other_parts = []
+    if label_part != WHOLE:
+        of_other_parts = [name for name in unchosen if part_name(name).part not in (WHOLE, label_part)]
+    inputs = [name for name in wanted if name not in (label, *of_other_parts)]
+    if options.column:
+        inputs = [name for name in inputs if name in options.column]
+    return _Roles(wanted, label, of_other_parts, inputs)
 
 
-def _filled(columns: Mapping[str, NDArray[Any]], options: SourceOptions, rows: int) -> dict[str, NDArray[Any]]:
-    """Return the columns, with empty cells in those of another length that the options leave out."""
+def _only_label(candidates: Iterable[str], all_names: Iterable[str]) -> str | None:
+    """Return the only candidate that is named like labels, if any. Beside x and z, the array y has coordinates."""
+    labels = list(filter(is_label_name, candidates))
+    has_coordinates = {"x", "z"} <= {name.lower() for name in all_names}
+    return labels[0] if len(labels) == 1 and not has_coordinates else None
+
+
+def _check_labels_possible(source: str, columns: Mapping[str, NDArray[Any]], roles: _Roles) -> None:
+    """Raise TableError for a single array of numbers, and for arrays that all look like images or masks."""
+    has_objects = any(columns[name].dtype == object for name in roles.wanted)
+    if len(roles.wanted) < 2 and not has_objects:
+        raise TableError(
+            f"{source} needs an array of examples and one of labels, but has {_shapes_text(columns)}",
+            hint="prepare the folder with both files, or save both in one: numpy.savez(FILE, x=..., y=...)",
+        )
+    are_all_images = all(columns[name].ndim > 2 for name in roles.inputs)
+    if roles.label is None and len(roles.inputs) > 1 and are_all_images:
+        problem = f"{source} has {_shapes_text(columns)} and no labels; if some are masks, {MASKS_REASON}"
+        raise TableError(problem, hint=f"add an array y with one label for each example; {OWN_CODE_HINT}")
+
+
+def _pop_class_names(columns: dict[str, NDArray[Any]], options: SourceOptions) -> NDArray[Any] | None:
+    """Remove and return the array of class names, if any: distinct texts under a usual name, beside some labels."""
+    for name in _CLASS_NAMES:
+        array = columns.get(name)
+        if array is None or array.dtype != object or array.ndim > 1 or name in options.column_names:
+            continue
+        are_distinct = len(set(array.tolist())) == len(array)
+        if are_distinct and any(map(is_label_name, columns.keys() - {name})):
+            return columns.pop(name)
+    return None
+
+
+def _is_svhn(images: NDArray[Any], labels: NDArray[Any]) -> bool:
+    return bool(images.shape[1:] == _SVHN_SHAPE and labels.dtype != object and labels.max() == 10)
+
+
+def _are_indices(labels: NDArray[Any], length: int) -> bool:
+    return labels.dtype.kind in "iu" and set(labels.tolist()) <= set(range(length))
+
+
+def _blank_excluded(columns: Mapping[str, NDArray[Any]], options: SourceOptions, rows: int) -> dict[str, NDArray[Any]]:
+    """Replace arrays of another length that `--without` names by empty cells. Later steps expect to find the names."""
     return {
         name: np.full(rows, "", object) if name in options.without and len(array) != rows else array
         for name, array in columns.items()
@@ -165,13 +236,12 @@ def _one_label(source: str, name: str, labels: NDArray[Any], *, is_images: bool)
         return np.asarray(labels.argmax(axis=1))
     example = "image" if is_images else "example"
     count = " x ".join(map(str, labels.shape[1:]))
-    raise TableError(
-        f"{source}: {name} has {count} values for each {example}, but in fedbus an {example} has one label"
-        + (f"; {MASKS_REASON}" if labels.ndim > 2 else ", not several labels"),
-        hint=f"save the arrays again with one label for each {example}"
-        + (f", such as {name}[:, 0] for the first of the {count}" if labels.ndim == 2 else "")
-        + f"; {OWN_CODE_HINT}",
-    )
+    problem = f"{source}: {name} has {count} values for each {example}, but in fedbus an {example} has one label"
+    problem += f"; {MASKS_REASON}" if labels.ndim > 2 else ", not several labels"
+    hint = f"save the arrays again with one label for each {example}"
+    if labels.ndim == 2:
+        hint += f", such as {name}[:, 0] for the first of the {count}"
+    raise TableError(problem, hint=f"{hint}; {OWN_CODE_HINT}")
 
 
 def _lengths_error(source: str, name: str, length: int, label: str, rows: int) -> TableError:
@@ -183,69 +253,3 @@ def _lengths_error(source: str, name: str, length: int, label: str, rows: int) -
 
 def _shapes_text(columns: Mapping[str, NDArray[Any]]) -> str:
     return some_of([f"{name} {list(array.shape)}" for name, array in columns.items()]) or "no array"
-
-
-def is_batch(path: Path) -> bool:
-    """Return whether a file has images of CIFAR. For CIFAR-100, its class names must lie beside it."""
-    if not (_BATCH_NAME.fullmatch(path.name) and path.is_file()):
-        return False
-    names = ("meta", "meta.mat", "fine_label_names.txt")
-    is_cifar = "_batch" in path.name or any(path.with_name(name).is_file() for name in names)
-    return is_cifar and (path.suffix == ".bin" or array_format(path) is not None)
-
-
-def read_cifar(source: Path, options: SourceOptions) -> dict[str, Table]:
-    """Return the images and labels of a batch, or of the batches in a folder, for each part that has any.
-
-    The label of CIFAR-100 is `fine_labels`, unless the options name `coarse_labels`. Raises TableError if a file is
-    damaged.
-    """
-    files = sorted(filter(is_batch, source.iterdir())) if source.is_dir() else [source]
-    names = _read_class_names(files[0].parent)
-    parts = {}
-    for part in (TRAIN, TEST):
-        batches = [_read_batch(path) for path in files if path.name.startswith("test") == (part == TEST)]
-        if not batches:
-            continue
-        if any(batch.keys() != batches[0].keys() for batch in batches):
-            raise TableError(f"{source} has batches of CIFAR-10 and of CIFAR-100", hint="give each its own folder")
-        columns = {name: np.concatenate([batch[name] for batch in batches]) for name in batches[0]}
-        classes = {label: names[key] for label, key in _NAME_LISTS.items() if label in columns and key in names}
-        table = Table(str(source), columns, classes=classes)
-        parts[part] = arranged(replace(table, label="labels" if "labels" in columns else "fine_labels"), options)
-    return parts
-
-
-def _read_batch(path: Path) -> Arrays:
-    """Return the images uint8 [n, 32, 32, 3] of a file as `images`, and its labels."""
-    arrays = _read_records(path) if path.suffix == ".bin" else read_arrays(path)
-    pixels = arrays.get("data", np.empty(0))
-    labels = {name: arrays[name] for name in _NAME_LISTS if name in arrays}
-    fits = labels and all(array.shape == pixels.shape[:1] for array in labels.values())
-    if not fits or pixels.dtype != np.uint8 or pixels.shape[1:] != (_PIXELS,) or not len(pixels):
-        raise TableError(f"{path} does not have the images and labels of CIFAR", hint="download it again")
-    return {"images": np.moveaxis(pixels.reshape(-1, *_PLANES), 1, -1), **labels}
-
-
-def _read_records(path: Path) -> Arrays:
-    """Return the arrays of a binary file, in which labels precede each image, or none if it is cut."""
-    labels = ("labels",) if "_batch" in path.name else ("coarse_labels", "fine_labels")
-    try:
-        if (size := path.stat().st_size) > MAX_BYTES or size % (len(labels) + _PIXELS):
-            return {}
-        records = np.fromfile(path, np.uint8).reshape(-1, len(labels) + _PIXELS)
-    except OSError as error:
-        raise TableError(f"cannot read {path}: {error.strerror}") from error
-    return {"data": records[:, len(labels) :], **{name: records[:, at] for at, name in enumerate(labels)}}
-
-
-def _read_class_names(folder: Path) -> dict[str, tuple[str, ...]]:
-    """Return the lists of class names in a folder, by the names that the pickles give them."""
-    found: dict[str, tuple[str, ...]] = {}
-    for path in sorted(folder.glob("*meta*")) + sorted(folder.glob("*_label_names.txt")):
-        if path.name in ("batches.meta", "meta", "batches.meta.mat", "meta.mat"):
-            found |= {name: tuple(map(str, array.tolist())) for name, array in read_arrays(path).items()}
-        elif path.suffix == ".txt" and path.is_file():
-            name = "label_names" if path.name == "batches.meta.txt" else path.stem
-            found[name] = tuple(path.read_text("utf-8", "replace").split())
-    return found

@@ -1,4 +1,4 @@
-"""Find users at the beginning of ids and file names, such as `S10` in `S10_3.png`."""
+"""Apply `--user-pattern` to ids and file names, to find the user who owns an example, such as `S10` in `S10_3.png`."""
 
 from __future__ import annotations
 
@@ -26,9 +26,13 @@ def with_users_of_files(images: Sequence[ImageSource], pattern: str) -> list[Ima
 
 
 def _users_in(names: Sequence[str], pattern: str) -> list[str]:
-    """Return the user in each name: the pattern's first group, or the whole name if the pattern does not match."""
-    matches = [*map(user_pattern(pattern).match, names)]
-    users = [match and match[min(1, match.re.groups)] for match in matches]
+    """Return the user in each name: the pattern's first group, or else all that it matches, or else the whole name.
+
+    Raises PreparationError if the pattern matches no name.
+    """
+    compiled = user_pattern(pattern)
+    group = 1 if compiled.groups else 0
+    users = [match[group] if match else None for match in map(compiled.match, names)]
     if names and not any(users):
         hint = "write a pattern for the beginning of names: '(.+)_' finds S10 in S10_3"
         raise PreparationError(f"--user-pattern matches no name, such as {quoted(names[0])}", hint=hint)

@@ -31,7 +31,9 @@ TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")
 """Options that have an effect on text files."""
 _COMMON_OPTIONS = ("split", "latest", "distinct", "read_as")
 """Options that are allowed for every source."""
-_FOLDERS, _TABLES, _TEXTS = "Folders of images or texts", "Tables", "Texts"
+_FOLDERS = "Folders of images or texts"
+_TABLES = "Tables"
+_TEXTS = "Texts"
 
 
 @dataclass(frozen=True)
@@ -76,7 +78,8 @@ class Option:
 
     def description(self, addition: str = "") -> str:
         """Return its help, followed by a further sentence and its default."""
-        return " ".join(filter(None, (self.help, addition, self.default_text and f"Default: {self.default_text}.")))
+        default = f"Default: {self.default_text}." if self.default_text else ""
+        return " ".join(filter(None, (self.help, addition, default)))
 
 
 def _option(help: str, default_text: str = "", group: str | None = None, *, default: Any = None, **more: Any) -> Any:
@@ -178,7 +181,7 @@ class SourceOptions:
 
     @property
     def wants_windows(self) -> bool:
-        """Whether an option asks for windows of text, even if the texts have classes."""
+        """Whether an option asks for windows of running text, for a language model, even if the texts have classes."""
         is_text = self.read_as == "text" and self.classes_from is None
         return is_text or self.speaker is not None or self.stride is not None
 
@@ -192,13 +195,18 @@ class SourceOptions:
         """Raise PreparationError if an option is set that has no effect on a source. `allowed` are names of fields."""
         for name, option in options_of(SourceOptions).items():
             if getattr(self, name) and name not in (*allowed, *_COMMON_OPTIONS):
-                is_text = tuple(allowed) == TEXT_OPTIONS and self.column_names
-                hint = "if it has a table, add --read-as table" if is_text else "see fedbus data prepare --help"
-                if name == "label" and not is_text:
-                    hint += f"; for a table with the labels of files, see {OTHER_DATA}"
-                elif name == "predict" and not is_text:
-                    hint = f"the labels of texts and images are classes; for scores, see {OTHER_DATA}"
-                raise PreparationError(f"{option.flag} does not apply to {source}", hint=hint)
+                raise PreparationError(f"{option.flag} does not apply to {source}", hint=self._hint_on(name, allowed))
+
+    def _hint_on(self, rejected: str, allowed: Sequence[str]) -> str:
+        """Return advice for somebody who has set an option that has no effect on the source."""
+        is_read_as_text = tuple(allowed) == TEXT_OPTIONS
+        if is_read_as_text and self.column_names:
+            return "if it has a table, add --read-as table"
+        if rejected == "label":
+            return f"see fedbus data prepare --help; for a table with the labels of files, see {OTHER_DATA}"
+        if rejected == "predict":
+            return f"the labels of texts and images are classes; for scores, see {OTHER_DATA}"
+        return "see fedbus data prepare --help"
 
 
 @dataclass(frozen=True)
@@ -251,14 +259,15 @@ class Preparation(SourceOptions):
 def options_of(declaring: type[SourceOptions]) -> dict[str, Option]:
     """Return the options of `SourceOptions` or `Preparation` by the names of their fields, the inherited ones last."""
     types = get_type_hints(declaring)
-    return {
-        each.name: replace(
-            option,
-            name=option.name or each.name,
-            field_name=each.name,
-            value_type=types[each.name],
-            default=each.default,
-        )
-        for each in sorted(fields(declaring), key=lambda each: each.name not in declaring.__annotations__)
-        if (option := each.metadata.get("option"))
-    }
+    inherited_last = sorted(fields(declaring), key=lambda declared: declared.name not in declaring.__annotations__)
+    options = {}
+    for declared in inherited_last:
+        if option := declared.metadata.get("option"):
+            options[declared.name] = replace(
+                option,
+                name=option.name or declared.name,
+                field_name=declared.name,
+                value_type=types[declared.name],
+                default=declared.default,
+            )
+    return options

@@ -1,4 +1,11 @@
-"""Get images from a table, whose cells have their pixels, their encoded files, or the names of their files."""
+"""Get the images that a column of a table stands for. Its cells can have three forms:
+
+- names of image files, as in a ``labels.csv`` beside the images: `file_column` and `named_images`;
+- encoded files, as the library `datasets` stores them: `image_column` and `image_sources`;
+- arrays of pixels: `images_of`.
+
+The first two give an `ImageSource` for each image, whose file is opened and decoded later.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +38,10 @@ _PEEKED_CELLS = 100
 """Cells of a column that are read to find out whether they name files."""
 _MAX_FOLDERS = 100
 """Maximum number of subfolders that are searched for images whose names in a table have no ending."""
-_MAX_TABLES, _TABLE_BYTES = 10, 1 << 24
-"""Maximum number of tables beside a folder of images that are read to find its labels, and their maximum size."""
+_MAX_TABLES = 10
+"""Most tables of a folder that are read to find the labels of images. The search is a guess, and has to be quick."""
+_TABLE_BYTES = 1 << 24
+"""Maximum size of such a table."""
 
 
 def file_column(table: Table, folder: Path) -> str | None:
@@ -42,13 +51,15 @@ def file_column(table: Table, folder: Path) -> str | None:
     belong to images in `folder` or in one of the first folders below it.
     """
     suffixes = image_suffixes()
-    samples = {name: cells for name, column in table.columns.items() if (cells := _peek(column))}
+    peeked = {name: _peek(column) for name, column in table.columns.items()}
+    samples = {name: cells for name, cells in peeked.items() if cells}
     for name, cells in samples.items():
         if _most(cells, lambda cell: PurePosixPath(cell).suffix.lower() in suffixes):
             return name
     stems = _stems(folder) if samples else set()
     for name, cells in samples.items():
-        if len(set(cells)) == len(cells) > 1 and _most(cells, lambda cell: _file_name(cell) in stems):
+        are_distinct = len(cells) > 1 and len(set(cells)) == len(cells)
+        if are_distinct and _most(cells, lambda cell: _file_name(cell) in stems):
             return name
     return None
 
@@ -76,17 +87,17 @@ def named_images(
     several folders have the same name.
     """
     finder = _Finder(table.source, folder, without)
-    rows: defaultdict[str, list[int]] = defaultdict(list)
+    rows_by_file: defaultdict[str, list[int]] = defaultdict(list)
     unusable: list[ImageSource] = []
     missing: list[str] = []
     for row, cell in enumerate(table.texts(files, "--column")):
         if cell is None or not cell.strip():
             unusable.append(_unusable(table.row(row), "the row names no file"))
         elif path := finder.find(cell.strip()):
-            rows[path].append(row)
+            rows_by_file[path].append(row)
         else:
             missing.append(cell.strip())
-    if len(missing) > len(rows):
+    if len(missing) > len(rows_by_file):
         raise TableError(
             f"{table.source} names images in the column {files}, but {len(missing)} of them are neither in "
             f"{folder.absolute()} nor below it, such as {short(printable(missing[0]))}",
@@ -94,17 +105,19 @@ def named_images(
         )
     unusable += [_unusable(name, f"there is no such file in {folder} or below it") for name in missing]
     has_labels = any(label is not None for label in labels)
-    images, contradictions = [], []
-    for name, numbers in rows.items():
-        names = list(dict.fromkeys(label for number in numbers if (label := labels[number]) is not None))
-        if len(names) > 1:
-            contradictions.append(_unusable(name, f"rows give it different labels: {some_of(names)}"))
-        elif has_labels and not names:
+    images = []
+    contradictions = []
+    for name, rows in rows_by_file.items():
+        distinct = dict.fromkeys(map(labels.__getitem__, rows))
+        file_labels = [label for label in distinct if label is not None]
+        if len(file_labels) > 1:
+            contradictions.append(_unusable(name, f"rows give it different labels: {some_of(file_labels)}"))
+        elif has_labels and not file_labels:
             unusable.append(_unusable(name, "its row has no label"))
         else:
-            label = names[0] if names else None
+            label = file_labels[0] if file_labels else None
             open_file = partial(image_file, folder / name)
-            images.append(ImageSource(printable(name), label, open_file, users[numbers[0]], numbers[0]))
+            images.append(ImageSource(printable(name), label, open_file, users[rows[0]], rows[0]))
     if len(contradictions) > len(images):
         raise TableError(
             f"{table.source} gives most images several labels, such as {contradictions[0].name}",
@@ -122,11 +135,20 @@ def table_of(images: Iterable[str], folder: Path) -> Path | None:
             tables = sorted(entry.path for entry in entries if os.path.splitext(entry.name.lower())[1] in TABLE_ENDINGS)
             for path in tables[:_MAX_TABLES]:
                 with suppress(FedbusError):
-                    table = read_table(Path(path)) if os.path.getsize(path) <= _TABLE_BYTES else None
-                    column = table and file_column(table, place)
-                    if table and column and not names.isdisjoint(map(_file_name, _peek(table.columns[column]))):
+                    if not names.isdisjoint(_first_named_files(Path(path), place)):
                         return Path(path)
     return None
+
+
+def _first_named_files(path: Path, folder: Path) -> list[str]:
+    """Return the first image files that a table names. A table that is too large to search names none."""
+    if os.path.getsize(path) > _TABLE_BYTES:
+        return []
+    table = read_table(path)
+    column = file_column(table, folder) if len(table) else None
+    if not column:
+        return []
+    return [_file_name(cell) for cell in _peek(table.columns[column])]
 
 
 @dataclass(frozen=True)
@@ -146,11 +168,14 @@ class _Finder:
         parts = _parts(name)
         if not parts:
             return None
-        as_written = name.split("/")
-        if not {"", "..", *self.without}.intersection(as_written) and os.path.isfile(f"{self.folder}/{name}"):
+        # A correct relative path needs no listing of the folder.
+        is_allowed = {"", "..", *self.without}.isdisjoint(name.split("/"))
+        if is_allowed and os.path.isfile(f"{self.folder}/{name}"):
             return name.removeprefix("./")
-        stem = os.path.splitext(parts[-1])[0]
-        paths = self._names.get(parts[-1]) or self._stems.get(parts[-1]) or self._stems.get(stem) or []
+        # Try the whole name, then the name with an ending added, then the name with another ending.
+        file_name = parts[-1]
+        stem = os.path.splitext(file_name)[0]
+        paths = self._names.get(file_name) or self._stems.get(file_name) or self._stems.get(stem) or []
         if len(paths) > 1:
             shared = [_shared_folders(path, parts) for path in paths]
             paths = [path for path, count in zip(paths, shared, strict=True) if count == max(shared)]
@@ -164,7 +189,8 @@ class _Finder:
         names: defaultdict[str, list[str]] = defaultdict(list)
         for file, problem in files_below(self.folder):
             path = os.path.relpath(file, self.folder)
-            if not problem and not (self.without and set(path.split("/")[:-1]).intersection(self.without)):
+            is_excluded = self.without and set(path.split("/")[:-1]).intersection(self.without)
+            if not problem and not is_excluded:
                 names[file.name.lower()].append(path)
         return dict(names)
 
@@ -179,6 +205,7 @@ class _Finder:
         return dict(stems)
 
     def _question(self, name: str, paths: Sequence[str]) -> TableError | QuestionError:
+        """Return the error for a name that fits several files. It offers the folders in which their paths differ."""
         folders = [set(path.split("/")[:-1]) for path in paths]
         choices = sorted(folders[0].union(*folders) - folders[0].intersection(*folders))
         problem = f"{self.source} names {short(printable(name))}, which can be {some_of(paths)}"
@@ -204,8 +231,11 @@ def _peek(column: NDArray[Any]) -> list[str]:
     """Return the first cells of a column that are not empty, or no cells if they cannot be names of files."""
     if column.ndim != 1 or column.dtype.kind not in "OUiu":
         return []
-    cells = list(islice((cell for cell in column.tolist() if cell is not None and cell != ""), _PEEKED_CELLS))
-    return [str(cell).strip() for cell in cells] if all(isinstance(cell, str | int) for cell in cells) else []
+    present = (cell for cell in column.tolist() if cell is not None)
+    cells = list(islice((cell for cell in present if cell != ""), _PEEKED_CELLS))
+    if not all(isinstance(cell, str | int) for cell in cells):
+        return []
+    return [str(cell).strip() for cell in cells]
 
 
 def _most(cells: Sequence[str], condition: Callable[[str], bool]) -> bool:
@@ -224,20 +254,22 @@ def _file_name(path: str) -> str:
 
 def _stems(folder: Path) -> set[str]:
     """Return the names without endings of the images in a folder and the first folders below it, in lower case."""
-    found: set[str] = set()
+    stems: set[str] = set()
     folders = [folder]
+    # The list grows during the loop, which makes this a breadth-first search.
     for path in folders:
         with suppress(OSError), os.scandir(path) as entries:
             for entry in entries:
                 stem, suffix = os.path.splitext(entry.name.lower())
                 if suffix in image_suffixes():
-                    found.add(stem)
+                    stems.add(stem)
                 elif len(folders) <= _MAX_FOLDERS and not is_hidden(entry.name) and entry.is_dir(follow_symlinks=False):
                     folders.append(Path(entry.path))
-    return found
+    return stems
 
 
 def _unusable(name: str, reason: str) -> ImageSource:
+    """Return a source that fails with `reason` when it is opened, so that the dataset lists it as skipped."""
     return ImageSource(printable(name), None, partial(image_file, Path(name), reason))
 
 
@@ -256,11 +288,10 @@ def image_sources(
 
     `labels` and `users` have one entry for each row.
     """
+    cells = table.column(images, "--column").tolist()
     return [
         ImageSource(table.row(index), label, partial(_encoded, image), user, index)
-        for index, (image, label, user) in enumerate(
-            zip(table.column(images, "--column").tolist(), labels, users, strict=True)
-        )
+        for index, (image, label, user) in enumerate(zip(cells, labels, users, strict=True))
     ]
 
 

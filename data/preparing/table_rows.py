@@ -1,9 +1,16 @@
-"""Convert the labelled rows of a table into vectors: infer its schema, or apply the schema of another table."""
+"""Convert the labelled rows of a table into vectors of numbers.
+
+A `TableSchema` says how columns become values. `vectors_of` infers it, and `vectors_like` applies that of another
+table, so that held-out rows and the tables of other sites fit the same model.
+
+A gap is a missing value, and a user is the owner of some rows. A label is a class or a quantity. A quantity is stored
+as the nearest of some fixed numbers, its levels, which then serve as classes.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from shlex import quote
 from typing import Any
@@ -38,6 +45,9 @@ from fedbus.data.wording import OTHER_DATA, Note, count_of, quoted, some_of, sum
 
 _WARNING_SHARE = 0.1
 """Share of skipped rows above which a note becomes a warning, because the others may not be typical."""
+_STRAY_ROWS = 2
+_STRAY_SHARE = 0.02
+"""So many held-out quantities, or this share of them, may lie outside the users' range by chance. More show a trend."""
 
 
 def vectors_of(
@@ -59,49 +69,62 @@ def vectors_of(
     """
     # These notes follow those on the whole schema.
     details: list[str] = []
-    user, label = options.user or table.user, options.label or table.label
+    user = options.user or table.user
+    label = options.label or table.label
     _check_names(table, options, label, user)
+
+    # 1. Find the label, and empty the cells that --gap-code names.
     others = [name for name in table.columns if name not in (user, *options.without)]
-    rows = _Rows(table, [*(options.column or others), *filter(None, [label])], options, details.append)
+    candidates = options.column or others
+    rows = _Rows(table, [*candidates, label] if label else list(candidates), options, details.append)
     contents = rows.contents
     if label is None:
         label = find_label(table.source, contents.of(name for name in others if name not in options.column))
     codes = parse_codes(options.gap_code, table, label)
     if codes and not rows.clear(codes):
         details.append("warning: no cell has a number of --gap-code")
+
+    # 2. Read the labels.
     contents = rows.contents
     is_guess = options.predict is None and label not in table.classes
-    quantity = options.predict == "quantity" or (is_guess and is_quantity(contents[label]) and _are_numbers(classes))
+    quantity = options.predict == "quantity"
+    if is_guess:
+        quantity = is_quantity(contents[label]) and _are_numbers(classes)
     unit = contents[label].unit if quantity else ""
-    _note_units(contents.of(options.column or others), details.append)
+    _note_units(contents.of(candidates), details.append)
     if quantity:
         rows.read_quantities(label, unit)
     else:
         rows.read_classes(label, classes or ())
         if is_guess and not classes:
             check_recurring(table.source, label, rows.labels.tolist(), contents.of(others))
-    columns, left_out = _input_columns(
-        rows, [name for name in table.columns if name not in (label, user)], label, values
-    )
-    columns = tuple(
-        it.model_copy(update={"gap_codes": codes[it.name]}) if it.type == "number" and it.name in codes else it
-        for it in columns
-    )
+
+    # 3. Choose and encode the inputs.
+    input_names = [name for name in table.columns if name not in (label, user)]
+    columns, left_out = _input_columns(rows, input_names, label, values)
+    columns = tuple(_with_gap_codes(column, codes) for column in columns)
     fill = options.gaps == "fill"
     rows.read_values(columns, user, fill=fill, known=True)
+
+    # 4. Divide the rows. The first part is for the users, and a second one is held out.
     strata = [None] * len(rows.labels) if quantity else rows.labels.tolist()
     parts = replace(splitter, note=details.append).indices(users_of(rows.table, user), strata, rows.origin)
-    # Only the users' rows decide how gaps are filled.
+
+    # 5. Record all decisions in the schema.
     predicted: ClassLabel | QuantityLabel
     if quantity:
         levels = tuple(map(float, classes)) if classes else levels_of(_for_levels(rows, parts, other, label, unit))
-        low, high = float(rows.labels.min()), float(rows.labels.max())
+        low = float(rows.labels.min())
+        high = float(rows.labels.max())
         predicted = QuantityLabel(name=label, low=low, high=high, levels=levels, unit=unit)
     else:
-        found = classes or table.classes.get(label) or sorted_names(rows.labels.tolist())
-        predicted = ClassLabel(name=label, classes=check_name_lengths(tuple(found)))
+        class_names = classes or table.classes.get(label) or sorted_names(rows.labels.tolist())
+        predicted = ClassLabel(name=label, classes=check_name_lengths(tuple(class_names)))
+    if fill:
+        # Only the users' rows decide how gaps are filled.
+        columns = _filled(columns, rows.values[parts[0]])
     schema = TableSchema(
-        columns=_filled(columns, rows.values[parts[0]]) if fill else columns,
+        columns=columns,
         label=predicted,
         user=user,
         left_out=left_out,
@@ -114,18 +137,29 @@ def vectors_of(
     return rows.examples(schema, parts)
 
 
-def _for_levels(rows: _Rows, parts: Sequence[list[int]], other: Table | None, label: str, unit: str) -> NDArray[Any]:
-    """Return the users' quantities, and held-out ones too if a trend takes many beyond them.
+def _with_gap_codes(column: Column, codes: GapCodes) -> Column:
+    if column.type == "number" and column.name in codes:
+        return column.model_copy(update={"gap_codes": codes[column.name]})
+    return column
 
-    A label is rounded to its nearest level, so these would become the users' largest quantity, and look easy.
+
+def _for_levels(rows: _Rows, parts: Sequence[list[int]], other: Table | None, label: str, unit: str) -> NDArray[Any]:
+    """Return the quantities from which the levels are chosen: those of the users, and sometimes held-out ones.
+
+    If the latest rows or another table are held out, a trend may take many of them beyond the users' range. They would
+    all be rounded to the outermost level and look easy to predict, so they get levels too.
     """
-    own, held = rows.labels[parts[0]], rows.labels[parts[-1] if rows.options.latest else []]
+    training = rows.labels[parts[0]]
+    latest_rows = parts[-1] if rows.options.latest else []
+    held = rows.labels[latest_rows]
     if other is not None and label in other.columns:
         notation = find_notation(other, [label], usual=rows.contents.notation)
         held = read_as("number", other.cells(label), notation, unit=unit).numbers.ravel()
-        held = held[~np.isin(held, parse_codes(rows.options.gap_code, rows.table, label).get(label, ()))]
-    beyond = held[(held < own.min()) | (held > own.max())]
-    return np.concatenate([own, beyond]) if len(beyond) > max(2, 0.02 * len(held)) else own
+        gap_codes = parse_codes(rows.options.gap_code, rows.table, label).get(label, ())
+        held = held[~np.isin(held, gap_codes)]
+    beyond = held[(held < training.min()) | (held > training.max())]
+    has_trend = len(beyond) > max(_STRAY_ROWS, _STRAY_SHARE * len(held))
+    return np.concatenate([training, beyond]) if has_trend else training
 
 
 def vectors_like(
@@ -141,6 +175,7 @@ def vectors_like(
     label = schema.label
     names = [*(column.name for column in schema.columns), label.name]
     table = with_joined_label(table, label.name).naming([*names, *filter(None, [schema.user])])
+    # This raises TableError if the table lacks the label.
     table.column(label.name, "--label")
     usual = Notation(schema.decimal, schema.day_first)
     rows = _Rows(table, [name for name in names if name in table.columns], options, note, usual)
@@ -150,8 +185,9 @@ def vectors_like(
         rows.read_quantities(label.name, label.unit)
     else:
         rows.read_classes(label.name, label.classes)
-        known = set(label.classes)
-        if others := {row: text for row, text in enumerate(rows.labels.tolist()) if text not in known}:
+        classes = set(label.classes)
+        others = {row: text for row, text in enumerate(rows.labels.tolist()) if text not in classes}
+        if others:
             unknown = sorted(set(others.values()))
             if not skip_unknown:
                 how = (
@@ -162,7 +198,8 @@ def vectors_like(
             note(f"skipped {count_of(len(others), 'row')} whose class the schema does not have: {some_of(unknown)}")
             rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in others.items()})
     rows.read_values(schema.columns, schema.user, fill=False, known=False)
-    return rows.examples(schema, [list(range(len(rows.labels)))])[0]
+    all_rows = list(range(len(rows.labels)))
+    return rows.examples(schema, [all_rows])[0]
 
 
 class _Rows:
@@ -171,7 +208,7 @@ class _Rows:
     Attributes:
         labels: class of each row as a string, or its quantity as float64 [n], once they are read.
         values: values of each row, float32 [n, values] with NaN for gaps, once they are read.
-        origin: the rows that have these values.
+        origin: the rows of the table that these values come from, for the later checks of the data.
     """
 
     labels: NDArray[Any]
@@ -182,14 +219,19 @@ class _Rows:
         self, table: Table, columns: Iterable[str], options: SourceOptions, note: Note, usual: Notation | None = None
     ) -> None:
         notation = find_notation(table, columns, decimal=options.decimal, day_first=options.day_first, usual=usual)
-        self.table, self.contents, self.options, self.note = table, Contents(table, notation), options, note
+        self.table = table
+        self.contents = Contents(table, notation)
+        self.options = options
+        self.note = note
         self._skipped: list[SkippedEntry] = []
 
     def clear(self, codes: GapCodes) -> bool:
         """Empty the cells that have a code for a gap, and return whether there were any."""
-        if (table := without_codes(self.contents, codes)) is self.table:
+        table = without_codes(self.contents, codes)
+        if table is self.table:
             return False
-        self.table, self.contents = table, Contents(table, self.contents.notation)
+        self.table = table
+        self.contents = Contents(table, self.contents.notation)
         return True
 
     def skip(self, reasons: Mapping[int, str]) -> NDArray[np.bool]:
@@ -198,7 +240,8 @@ class _Rows:
         kept[list(reasons)] = False
         if reasons:
             self._skipped += [SkippedEntry(source=self.table.row(row), reason=why) for row, why in reasons.items()]
-            self.table, self.labels = self.table.at(kept), self.labels[kept]
+            self.table = self.table.at(kept)
+            self.labels = self.labels[kept]
             self.contents = Contents(self.table, self.contents.notation)
         return kept
 
@@ -227,23 +270,27 @@ class _Rows:
         self.skip(dict.fromkeys(rows, f"no label in column {label}"))
 
     def read_values(self, columns: Sequence[Column], user: str | None, *, fill: bool, known: bool) -> None:
-        """Encode the columns, and skip rows with gaps that neither `fill` nor the columns fill. See `encode`."""
+        """Encode the columns, and skip rows with gaps that neither `fill` nor the columns fill.
+
+        `known` is true if the columns were inferred from this table, and false if they are those of another one.
+        Raises TableError if no row is left.
+        """
         table = self.table
         self.origin = Origin(self.contents, np.arange(len(table)))
         self.values, notes = encode(table, columns, self.contents, known=known)
         for sentence in notes:
             self.note(sentence)
         missing = np.isnan(self.values)
-        for column, at in positions_of(columns):
+        for column, span in positions_of(columns):
             if isinstance(column, CategoryColumn):
                 # An empty cell has no category. It is a gap only if the whole row is empty.
-                missing[:, at] = fill & ~self.values[:, at].any(axis=1, keepdims=True)
+                missing[:, span] = fill & ~self.values[:, span].any(axis=1, keepdims=True)
             elif column.gap is not None:
-                missing[:, at] = False
+                missing[:, span] = False
         incomplete = np.flatnonzero(missing.all(axis=1) if fill else missing.any(axis=1)).tolist()
         if not incomplete:
             return
-        names = [column.name for column, at in positions_of(columns) for _ in range(at.start, at.stop)]
+        names = [column.name for column, span in positions_of(columns) for _ in range(span.start, span.stop)]
         reasons = {row: f"no value in column {names[missing[row].argmax()]}" for row in incomplete}
         # The schema of another table decides the columns and their means, so this table's options cannot help.
         where = "" if known else ", when you prepare the table that the schema comes from"
@@ -252,27 +299,40 @@ class _Rows:
                 f"every row of {table.source} lacks a value; {table.row(0)}: {reasons[0]}",
                 hint=f"add --gaps fill, or leave columns out: --without NAME, once for each{where}",
             )
-        lost = f"skipped {count_of(len(reasons), 'row')} with a gap"
-        of_class = _describe_loss("class", self.labels.tolist(), reasons, 0.5) if self.labels.dtype == object else ""
-        if of_class or len(reasons) > _WARNING_SHARE * len(table):
-            of_user = _describe_loss("user", users_of(table, user), reasons, 0) if user in table.columns else ""
-            lost = f"warning: {lost}, {len(reasons) / len(table):.0%} of all{of_class}{of_user}"
-        self.note(f"{lost}; --gaps fill keeps them, with the mean of the column{where}")
+        self.note(
+            f"{self._describe_skipped(reasons, user)}; --gaps fill keeps them, with the mean of the column{where}"
+        )
         kept = self.skip(reasons)
-        self.values, self.origin = self.values[kept], self.origin.at(kept)
+        self.values = self.values[kept]
+        self.origin = self.origin.at(kept)
+
+    def _describe_skipped(self, rows: Collection[int], user: str | None) -> str:
+        """Say how many rows have a gap. This is a warning if they are many, or more than half of one class."""
+        sentence = f"skipped {count_of(len(rows), 'row')} with a gap"
+        of_class = ""
+        if self.labels.dtype == object:
+            of_class = _describe_loss("class", self.labels.tolist(), rows, above=0.5)
+        if not of_class and len(rows) <= _WARNING_SHARE * len(self.table):
+            return sentence
+        of_user = ""
+        if user in self.table.columns:
+            of_user = _describe_loss("user", users_of(self.table, user), rows, above=0)
+        return f"warning: {sentence}, {len(rows) / len(self.table):.0%} of all{of_class}{of_user}"
 
     def examples(self, schema: TableSchema, parts: Iterable[list[int]]) -> list[Examples]:
         """Return the rows of each part, with gaps filled and labels named as in the schema."""
-        for column, at in positions_of(schema.columns):
+        for column, span in positions_of(schema.columns):
             if not isinstance(column, CategoryColumn) and column.gap is not None:
-                values = self.values[:, at]
+                values = self.values[:, span]
                 values[np.isnan(values)] = column.gap
         if isinstance(schema.label, QuantityLabel):
             labels = nearest_levels(self.labels, schema.label.levels)
             classes = tuple(map(level_name, schema.label.levels))
         else:
-            labels, classes = self.labels.tolist(), schema.label.classes
-        names, origin = schema.value_names, replace(self.origin, label=schema.label.name)
+            labels = self.labels.tolist()
+            classes = schema.label.classes
+        names = schema.value_names
+        origin = replace(self.origin, label=schema.label.name)
         users = users_of(self.table, schema.user if schema.user in self.table.columns else None)
         # Entries that are created in their final order lie together in memory, which makes later steps faster.
         first, *others = (
@@ -291,7 +351,8 @@ class _Rows:
 
 def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | None) -> Selection:
     """Choose the columns of an example among `names`, and note doubtful ones. `values` is the input size of a model."""
-    table, options = rows.table, rows.options
+    table = rows.table
+    options = rows.options
     chosen = [name for name in options.column if name not in (label, *options.without)]
     selection = select_columns(
         rows.contents, names, chosen=chosen, without=options.without, nameless=table.nameless, values=values
@@ -309,7 +370,8 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
             f"{counts} may be the number of people or things in each row, but is used as an input; if it is, write a "
             f"row for each of them, and leave the column out: --without {quote(counts)}"
         )
-    for name in (column.name for column in selection.columns if may_be_id(column.name, rows.contents[column.name])):
+    possible_ids = [column.name for column in selection.columns if may_be_id(column.name, rows.contents[column.name])]
+    for name in possible_ids:
         rows.note(
             f"warning: {name} may be an id, but is used as an input; to leave it out, add --without {quote(name)}"
         )
@@ -342,11 +404,9 @@ def _note_columns(schema: TableSchema, note: Note) -> None:
         )
     else:
         note(f"the label is {label.name}, with {len(label.classes)} classes")
-    if left_out := [
-        f"{column.name} ({column.reason})"
-        for column in schema.left_out
-        if column.reason not in (NOT_CHOSEN, NOT_WANTED)
-    ]:
+    unexpected = [column for column in schema.left_out if column.reason not in (NOT_CHOSEN, NOT_WANTED)]
+    if unexpected:
+        left_out = [f"{column.name} ({column.reason})" for column in unexpected]
         note(f"left out: {some_of(left_out, 20)}; --column chooses other columns, once for each")
 
 
@@ -362,7 +422,9 @@ def labels_of(
     if label in table.classes:
         return table.texts(label, "--label")
     # Formats that declare their classes have a mark of their own for gaps.
-    marks = options.label_marks or ("class" if label in table.nominal else None)
+    marks = options.label_marks
+    if not marks and label in table.nominal:
+        marks = "class"
     labels, notes = merged_labels(table.texts(label, "--label"), label, classes=classes, marks=marks)
     for sentence in notes:
         note(sentence)
@@ -371,7 +433,8 @@ def labels_of(
 
 def _note_units(contents: Mapping[str, Content], note: Note) -> None:
     """Note which columns are numbers with a unit, and which are words because their units differ."""
-    if units := [f"{name} ({content.unit})" for name, content in contents.items() if content.unit]:
+    units = [f"{name} ({content.unit})" for name, content in contents.items() if content.unit]
+    if units:
         note(f"read as numbers with a unit: {some_of(units, 20)}")
     mixed = []
     for name, content in contents.items():
@@ -403,8 +466,13 @@ def _are_numbers(classes: Sequence[str] | None) -> bool:
 
 
 def _describe_loss(group: str, names: Sequence[str | None], skipped: Iterable[int], above: float) -> str:
-    """Name the user or class that loses the largest share of rows, if it is `above`, as the end of a sentence."""
-    rows, lost = Counter(names), Counter(name for row in skipped if (name := names[row]) is not None)
+    """Return a clause on the user or class that loses the largest share of its rows, if that share exceeds `above`.
+
+    `group` is "user" or "class", and `names` has that of each row.
+    """
+    rows = Counter(names)
+    skipped_names = [names[row] for row in skipped]
+    lost = Counter(name for name in skipped_names if name is not None)
     most = max(lost, key=lambda name: (lost[name] / rows[name], lost[name]), default=None)
     if most is None or lost[most] <= above * rows[most]:
         return ""
@@ -413,9 +481,10 @@ def _describe_loss(group: str, names: Sequence[str | None], skipped: Iterable[in
 
 def _filled(columns: Sequence[Column], values: NDArray[np.float32]) -> tuple[Column, ...]:
     """Return the columns with the mean of their values, which fills gaps."""
-    return tuple(
-        column
-        if isinstance(column, CategoryColumn)
-        else column.model_copy(update={"gap": float(np.nanmean(values[:, at], dtype=np.float64))})
-        for column, at in positions_of(columns)
-    )
+    filled = []
+    for column, span in positions_of(columns):
+        if not isinstance(column, CategoryColumn):
+            mean = float(np.nanmean(values[:, span], dtype=np.float64))
+            column = column.model_copy(update={"gap": mean})
+        filled.append(column)
+    return tuple(filled)

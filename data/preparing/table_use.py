@@ -1,4 +1,8 @@
-"""Find out what a table is for: vectors of its columns, images, or texts to classify or to continue."""
+"""Find out what a table is for: vectors of its columns, images, or texts to classify or to continue.
+
+`sources.py` asks this once for a dataset, and then extracts the images or texts. Options such as `--text` decide if
+they are set. Otherwise the cells do, and a note tells the person how to choose another use.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,7 @@ class TableUse:
         kind: "rows" for vectors, "pixels" for arrays of images, "encoded" for image files in cells, "files" for names
             of image files, "classified" for texts with a label, "continued" for texts without.
         column: the column with the images or texts.
-        label: the column with the label. Vectors look for it later.
+        label: the column with the label. For "rows", it can be `None`, and is then searched when they are converted.
         user: the column with the users of texts to classify, if its name shows it.
     """
 
@@ -61,47 +65,69 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
         table.column(options.text, "--text")
         if options.label is None:
             return TableUse("continued", options.text)
-        return TableUse("classified", options.text, options.label, _user(table, options, note))
+        return TableUse("classified", options.text, options.label, _user_column(table, options, note))
     check_columns(table, options, note)
     if images := image_column(table):
-        return TableUse("encoded", images, _label(table, options, images, note))
+        return TableUse("encoded", images, _label_of_images(table, options, images, note))
     declared = _declared_label(table, options, note)
     if options.column:
         return TableUse("rows", label=declared)
     if files := file_column(table, folder):
-        return TableUse("files", files, _label(table, options, files, note))
+        return TableUse("files", files, _label_of_images(table, options, files, note))
     others = [name for name in table.columns if name not in (options.label, options.user, table.user, *options.without)]
-    if pixels := _pixels(table, [name for name in others if name != declared]):
-        return TableUse("pixels", pixels, declared or _label(table, options, pixels, note))
-    texts = [name for name in others if name == TEXT_COLUMN or has_sentences(table.cells(name))]
+    candidates = [name for name in others if name != declared]
+    if pixels := _pixels(table, candidates):
+        return TableUse("pixels", pixels, declared or _label_of_images(table, options, pixels, note))
+    texts = [name for name in others if _has_texts(table, name)]
     if not texts:
         return TableUse("rows", label=declared)
-    text = TEXT_COLUMN if TEXT_COLUMN in texts else texts[0]
     label = options.label or declared or usual_label(others)
-    others = [name for name in others if name not in (*texts, label)]
+    return _use_with_texts(table, texts, label, others, options, note)
+
+
+def _has_texts(table: Table, column: str) -> bool:
+    return column == TEXT_COLUMN or has_sentences(table.cells(column))
+
+
+def _use_with_texts(
+    table: Table, texts: list[str], label: str | None, columns: Sequence[str], options: SourceOptions, note: Note
+) -> TableUse:
+    """Decide on a table in which some of the `columns` have `texts`.
+
+    Without a label, a model learns to continue the texts. With one, it classifies them, unless other columns are
+    useful inputs. The rows then become vectors, and the texts are left out.
+    """
+    text = TEXT_COLUMN if TEXT_COLUMN in texts else texts[0]
+    others = [name for name in columns if name not in (*texts, label)]
     contents = Contents(table, likely_notation(table, others))
     if label is None and (text == TEXT_COLUMN or not others):
         _note_further_texts(text, texts, "", note)
         labels = possible_labels(contents, others)
-        classified = f"; to classify them: --text {quote(text)} --label {quote(labels[0])}" if labels else ""
-        more = f" (or {some_of(labels[1:])})" if labels[1:] else ""
-        note(f"a model learns to continue the texts in the column {text}{classified}{more}")
+        sentence = f"a model learns to continue the texts in the column {text}"
+        if labels:
+            sentence += f"; to classify them: --text {quote(text)} --label {quote(labels[0])}"
+        if len(labels) > 1:
+            sentence += f" (or {some_of(labels[1:])})"
+        note(sentence)
         return TableUse("continued", text)
     if label is None:
         label = find_label(table.source, contents.of(others))
         others.remove(label)
-    inputs = [name for name in others if name not in table.nameless and name.lower() != USER_COLUMN]
+    named = [name for name in others if name not in table.nameless]
+    inputs = [name for name in named if name.lower() != USER_COLUMN]
     if any(not why_useless(name, contents[name]) for name in inputs):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
         return TableUse("rows", label=label)
-    texts += [name for name in inputs if why_useless(name, contents[name]) == UNIQUE_WORDS]
-    _note_further_texts(text, [name for name in texts if name != label], f" --label {quote(label)}", note)
-    return TableUse("classified", text, label, _user(table, options, note))
+    short_texts = [name for name in inputs if why_useless(name, contents[name]) == UNIQUE_WORDS]
+    all_texts = [name for name in (*texts, *short_texts) if name != label]
+    _note_further_texts(text, all_texts, f" --label {quote(label)}", note)
+    return TableUse("classified", text, label, _user_column(table, options, note))
 
 
 def _note_further_texts(text: str, texts: Sequence[str], label_option: str, note: Note) -> None:
     """Name the columns with texts that a model does not get, since it reads only one."""
-    if further := [name for name in texts if name != text]:
+    further = [name for name in texts if name != text]
+    if further:
         note(
             f"the texts are those of {text}; left out: {some_of(further, 20)}; to read another column instead, add "
             f"--text {quote(further[0])}{label_option}"
@@ -117,7 +143,7 @@ def _declared_label(table: Table, options: SourceOptions, note: Note) -> str | N
     return table.label
 
 
-def _user(table: Table, options: SourceOptions, note: Note) -> str | None:
+def _user_column(table: Table, options: SourceOptions, note: Note) -> str | None:
     """Return the column that is called `user`, unless the users are known or an option names this column."""
     name = next((name for name in table.columns if name.lower() == USER_COLUMN), None)
     if name is None or options.user or table.user or name in options.column_names:
@@ -126,7 +152,7 @@ def _user(table: Table, options: SourceOptions, note: Note) -> str | None:
     return name
 
 
-def _label(table: Table, options: SourceOptions, images: str, note: Note) -> str | None:
+def _label_of_images(table: Table, options: SourceOptions, images: str, note: Note) -> str | None:
     """Return the label column of a table of images. Images may have no labels, but note which columns may have them."""
     if options.label:
         table.column(options.label, "--label")
@@ -136,8 +162,11 @@ def _label(table: Table, options: SourceOptions, images: str, note: Note) -> str
     with suppress(QuestionError):
         return find_label(table.source, contents.of(others))
     flags = [name for name in others if is_flag(contents[name])]
-    if flags and len(columns := class_columns(contents, flags, flags[0])) > len(flags) / 2:
-        return "+".join(columns)
+    if flags:
+        # Columns of yes and no may be a one-hot label, which `--label` writes as A+B+C.
+        one_hot = class_columns(contents, flags, flags[0])
+        if len(one_hot) > len(flags) / 2:
+            return "+".join(one_hot)
     if len(flags) > 2:
         note(f"if {some_of(flags)} are several labels of an image, train for one at a time, or see {OTHER_DATA}")
     if labels := possible_labels(contents, others):
@@ -148,10 +177,12 @@ def _label(table: Table, options: SourceOptions, images: str, note: Note) -> str
 def _pixels(table: Table, columns: Sequence[str]) -> str | None:
     """Return the column with arrays of images if no other one has numbers."""
     label = usual_label(columns)
-    arrays = [name for name in columns if name != label and table.columns[name].dtype != object]
-    if len(arrays) != 1 or table.columns[arrays[0]].dtype != np.uint8 or table.columns[arrays[0]].ndim not in (3, 4):
+    inputs = [name for name in columns if name != label]
+    numeric = [name for name in inputs if table.columns[name].dtype != object]
+    if len(numeric) != 1:
         return None
-    return arrays[0]
+    array = table.columns[numeric[0]]
+    return numeric[0] if array.dtype == np.uint8 and array.ndim in (3, 4) else None
 
 
 def possible_labels(contents: Contents, columns: Sequence[str]) -> list[str]:

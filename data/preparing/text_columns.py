@@ -1,4 +1,7 @@
-"""Find the texts and the labels in a table for a model that is known to classify texts."""
+"""Choose the two columns of a table from which a model learns, if the model is known to classify texts.
+
+This accepts texts that are too short for `table_use.py` to recognise, and finds the labels by the model's classes.
+"""
 
 from __future__ import annotations
 
@@ -30,22 +33,29 @@ def text_and_label(table: Table, classes: Sequence[str]) -> tuple[str, str]:
 
 
 def _column_of_classes(table: Table, classes: Sequence[str]) -> str | None:
-    known = {name.casefold() for name in classes}
-    return _only([name for name in table.columns if known & _distinct(table, name)])
+    """Return the only column in which one of the classes occurs, if there is one."""
+    class_names = {name.casefold() for name in classes}
+    return _only([name for name in table.columns if class_names & _distinct(table, name)])
 
 
 def _column_of_texts(table: Table, names: Sequence[str]) -> str | None:
-    named = [name for name in names if name.casefold() == TEXT_COLUMN]
-    found = named or [name for name in names if has_sentences(table.cells(name))]
-    if found:
-        return found[0]
-    worded = [name for name in names if _has_own_words(table, name, 1)]
-    return _only(worded) or _only([name for name in worded if _has_own_words(table, name, _PHRASE_WORDS)])
+    """Return the column called "text", or else the first with sentences, or else the only one with varied words."""
+    for name in names:
+        if name.casefold() == TEXT_COLUMN:
+            return name
+    with_sentences = [name for name in names if has_sentences(table.cells(name))]
+    if with_sentences:
+        return with_sentences[0]
+    with_words = [name for name in names if _has_varied_words(table, name, 1)]
+    if column := _only(with_words):
+        return column
+    return _only([name for name in with_words if _has_varied_words(table, name, _PHRASE_WORDS)])
 
 
-def _has_own_words(table: Table, name: str, fewest: int) -> bool:
+def _has_varied_words(table: Table, name: str, fewest: int) -> bool:
     """Return whether most rows of a column differ, and have letters and at least so many words."""
-    phrases = [cell for cell in _distinct(table, name) if len(cell.split()) >= fewest and any(map(str.isalpha, cell))]
+    long_enough = [cell for cell in _distinct(table, name) if len(cell.split()) >= fewest]
+    phrases = [cell for cell in long_enough if any(map(str.isalpha, cell))]
     return len(phrases) > len(table) / 2
 
 

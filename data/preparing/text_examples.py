@@ -1,6 +1,8 @@
 """Convert texts into examples: separate texts to classify, or windows for a language model.
 
-The label of a window is the token that follows it.
+A window is a fixed number of consecutive tokens, and its label is the token that follows it. Windows are cut from
+`Texts`, which maps each user, such as an author, to one running text. Each example gets an `ImageEntry` in the
+dataset's manifest: despite its name, this class describes examples of any kind.
 """
 
 from __future__ import annotations
@@ -44,20 +46,27 @@ def texts_to_classify(source: LabelledTexts, tokenizer: Tokenizer, *, tokens: in
 
     Texts without a visible character are skipped. Raises TextError if there are no others.
     """
-    texts, labels, users, rows = source.texts, source.labels, source.users, source.rows
-    found = [index for index, text in enumerate(texts) if text and not text.isspace()]
-    if not found:
+    texts = source.texts
+    rows = source.rows
+    kept = []
+    empty = []
+    for index, text in enumerate(texts):
+        if text and not text.isspace():
+            kept.append(index)
+        else:
+            empty.append(index)
+    if not kept:
         raise TextError("all texts are empty", hint="choose another column: --text")
     # Tables can contain halves of surrogate pairs, which are not valid UTF-8.
-    chosen = [texts[index].encode("utf-8", "replace").decode() for index in found]
+    chosen = [texts[index].encode("utf-8", "replace").decode() for index in kept]
     values = tokenizer.encode_texts(chosen, tokens)
-    entries = [
-        ImageEntry(id=rows[index], source=rows[index], label=labels[index], user=(users[index] or "")[:MAX_ID] or None)
-        for index in found
-    ]
-    empty = sorted(set(range(len(texts))).difference(found))
+    entries = []
+    for index in kept:
+        user = source.users[index]
+        owner = user[:MAX_ID] if user else None
+        entries.append(ImageEntry(id=rows[index], source=rows[index], label=source.labels[index], user=owner))
     skipped = tuple(SkippedEntry(source=rows[index], reason="the text is empty") for index in empty)
-    origin = source.origin and source.origin.at(found)
+    origin = source.origin and source.origin.at(kept)
     return Examples(values, entries, source.classes, skipped=skipped, vocabulary=len(tokenizer.classes), origin=origin)
 
 
@@ -73,7 +82,8 @@ def windows(texts: Texts, tokenizer: Tokenizer, *, tokens: int, stride: int) -> 
 
     Texts that are too short for a window are skipped. Raises TextError if all are too short.
     """
-    values, entries = [np.empty((0, tokens), np.int32)], []
+    values = [np.empty((0, tokens), np.int32)]
+    entries = []
     for user, text in texts.items():
         ids = tokenizer.encode(text)
         if len(ids) <= tokens:
@@ -101,7 +111,8 @@ def texts_of(
 ) -> LabelledTexts:
     """Return the texts of a column that have a label. Raise TableError if no text has one."""
     texts = table.texts(text, "--text")
-    rows = [row for row, label in enumerate(labels) if label is not None and texts[row] is not None]
+    labelled = [row for row, label in enumerate(labels) if label is not None]
+    rows = [row for row in labelled if texts[row] is not None]
     if not rows:
         raise TableError(f"{table.source} has no text with a label", hint="see --label and --text")
     if len(rows) < len(texts):
@@ -117,23 +128,32 @@ def texts_of(
 
 
 def split_windows(texts: Sequence[Texts], options: SourceOptions, splitter: Splitter) -> list[Examples]:
-    """Return windows of texts, of which a model learns to predict the next token."""
+    """Return the windows for training, followed by held-out ones: of a second text, or of the splitter's share."""
     tokenizer = open_tokenizer(options.tokenizer)
     tokens = options.tokens or DEFAULT_TOKENS
     stride = options.stride or max(1, tokens // 8)
     if splitter.share is not None:
-        whole = texts[0]
-        # A single text has no users to choose from, and need not be encoded for it.
-        sizes = {user: len(tokenizer.encode(text)) - tokens for user, text in whole.items() if len(whole) > 1}
-        if splitter.latest not in (None, ROW):
-            raise TextError(
-                "running text has no column of times", hint=f"--latest {ROW} holds out the end of each text"
-            )
-        sizes = {} if splitter.latest else sizes
-        held = splitter.held_out_users({user: Counter({None: size}) for user, size in sizes.items() if size > 0})
-        parts = [{user: text for user, text in whole.items() if (user in held) == is_held} for is_held in (False, True)]
-        texts = parts if held else hold_out_ends(whole, splitter.share)
+        texts = _hold_out(texts[0], splitter.share, splitter, tokenizer, tokens)
     return [windows(text, tokenizer, tokens=tokens, stride=stride) for text in texts]
+
+
+def _hold_out(texts: Texts, share: float, splitter: Splitter, tokenizer: Tokenizer, tokens: int) -> tuple[Texts, Texts]:
+    """Return texts for training and held-out ones: whole users if the splitter chooses some, or else all ends."""
+    sizes = {}
+    # A single text has no users to choose from, and need not be encoded for it.
+    if len(texts) > 1:
+        sizes = {user: len(tokenizer.encode(text)) - tokens for user, text in texts.items()}
+    if splitter.latest not in (None, ROW):
+        raise TextError("running text has no column of times", hint=f"--latest {ROW} holds out the end of each text")
+    if splitter.latest:
+        sizes = {}
+    # The splitter counts each user's examples by class. Here, all have the class None.
+    held_users = splitter.held_out_users({user: Counter({None: size}) for user, size in sizes.items() if size > 0})
+    if not held_users:
+        return hold_out_ends(texts, share)
+    training = {user: text for user, text in texts.items() if user not in held_users}
+    held_out = {user: text for user, text in texts.items() if user in held_users}
+    return training, held_out
 
 
 def without_labels(texts: LabelledTexts) -> Texts:

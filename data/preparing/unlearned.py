@@ -1,4 +1,8 @@
-"""Name sound and masks, from which the models of fedbus do not learn, and lead to the manual."""
+"""Recognise data from which the models of fedbus cannot learn, such as sound or segmentation masks.
+
+Without these checks, fedbus would silently train on whatever else the source has. The messages point to the page of the
+manual, `OTHER_DATA`, that explains what to do instead.
+"""
 
 from __future__ import annotations
 
@@ -35,20 +39,34 @@ def sound_error(place: object, otherwise: str = "") -> PreparationError:
 
 def check_columns(table: Table, options: SourceOptions, note: Note) -> None:
     """Raise PreparationError if a table's examples are sound or its labels are images. Note masks and boxes."""
-    first = {name: cells[0] for name, cells in table.columns.items() if len(cells) and name not in options.without}
-    images = [name for name, cell in first.items() if isinstance(cell, dict) and "bytes" in cell]
-    for name, cell in first.items():
+    wanted = {name: cells for name, cells in table.columns.items() if name not in options.without}
+    first_cells = {name: cells[0] for name, cells in wanted.items() if len(cells)}
+    # The first column of embedded files has the examples. Further ones are masks or the second images of pairs.
+    embedded = [name for name, cell in first_cells.items() if _has_key(cell, "bytes")]
+    for name, cell in first_cells.items():
         place = f"the column {name} of {table.source}"
         if is_sound(cell) and all(map(is_sound, filter(None, table.columns[name]))):
-            error = sound_error(
-                place, "" if name in images else f"; --without {quote(name)} learns from the other columns"
-            )
-            # Images and fractions may have been computed from the recordings. Other columns only describe them.
-            is_useful = options.column or images or file_column(table, Path(table.source).parent)
-            if name in images or not (is_useful or any(c.has_fractions for c in Contents(table, Notation()).values())):
+            if name in embedded:
+                raise sound_error(place)
+            error = sound_error(place, f"; --without {quote(name)} learns from the other columns")
+            if not (options.column or embedded or _has_derived_inputs(table)):
                 raise error
             note(f"{error.message}; {error.hint}")
-        elif name in images[1:] and name == (options.label or table.label):
+        elif name in embedded[1:] and name == (options.label or table.label):
             raise PreparationError(f"{place} has images as labels, but {MASKS_REASON}", hint=OWN_CODE_HINT)
-        elif name in images[1:] or (images and isinstance(cell, dict) and "bbox" in cell):
+        elif name in embedded[1:] or (embedded and _has_key(cell, "bbox")):
             note(f"{place} is left out: {MASKS_REASON}, boxes or pairs of images; {OWN_CODE_HINT}")
+
+
+def _has_key(cell: object, key: str) -> bool:
+    return isinstance(cell, dict) and key in cell
+
+
+def _has_derived_inputs(table: Table) -> bool:
+    """Return whether a table names images or has fractions, which may have been computed from its recordings.
+
+    Other columns only describe the recordings.
+    """
+    if file_column(table, Path(table.source).parent):
+        return True
+    return any(content.has_fractions for content in Contents(table, Notation()).values())

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedbus.data.errors import PreparationError, QuestionError
-from fedbus.data.preparing.class_folders import Folders, Roles, find_folder_layout
+from fedbus.data.preparing.folder_layout import Folders, Roles, find_folder_layout
 
 CLASSES = ("bag", "coat", "COVID", "Normal", "ankle boot", "0", "7", "n01443537", "with_mask", "n02085620-Chihuahua")
 USERS = ("patient{}", "client_{}", "site {}", "p{:03}", "{:05}-{:05}")
