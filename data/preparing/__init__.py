@@ -1,4 +1,4 @@
-"""Convert the files that somebody passes to `fedbus data prepare`, called the source, into examples.
+"""Convert the files passed to `fedbus data prepare`, called the source, into examples.
 
 This takes two steps. `sources.py` detects what the source contains, and reads it. `conversion.py` turns the content
 into examples. The other modules each handle one kind of source. They share these terms:

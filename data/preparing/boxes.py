@@ -65,7 +65,7 @@ def find_boxes(files: Iterable[Path]) -> dict[Path, str]:
 def check_boxes(folder: Path, boxes: Mapping[Path, str], images: Sequence[ImageSource], note: Note) -> None:
     """Raise PreparationError if images without classes have `boxes`, the result of `find_boxes`.
 
-    The error advises to prepare only the folder with the images. That would not help if the files with boxes lie in
+    The error advises to prepare only the folder with the images. That would not help if the files with boxes are in
     that same folder, so `note` then receives the explanation instead.
     """
     if not boxes:

@@ -27,7 +27,7 @@ _NAME_LISTS = {"labels": "label_names", "fine_labels": "fine_label_names", "coar
 
 
 def is_batch(path: Path) -> bool:
-    """Return whether a file has images of CIFAR. For CIFAR-100, its class names must lie beside it."""
+    """Return whether a file has images of CIFAR. For CIFAR-100, its class names must be beside it."""
     if not (_BATCH_NAME.fullmatch(path.name) and path.is_file()):
         return False
     names = ("meta", "meta.mat", "fine_label_names.txt")

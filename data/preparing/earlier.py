@@ -1,7 +1,7 @@
 """Read the dataset that `fedbus data prepare --like` names, so that a new one gets its columns, classes and scaling.
 
 A prepared dataset is a folder with a manifest. If it was made from a table, it also has the file `schema.json`, which
-says how columns become values.
+describes how columns become values.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from fedbus.data.tables.schema import Scaling, SchemaFile, TableSchema
 class EarlierDataset(NamedTuple):
     """An earlier dataset: its manifest, and the schema of its table, which may have been edited since.
 
-    The manifest is `None` for a schema without a dataset beside it. `scaling` tells how the values were standardised.
+    The manifest is `None` for a schema without a dataset beside it. `scaling` describes how the values were standardised.
     """
 
     manifest: DatasetManifest | None

@@ -1,4 +1,4 @@
-"""Turn the Python objects that somebody passes to `fedbus.prepare` into tables, as if they had been read from files.
+"""Turn the Python objects passed to `fedbus.prepare` into tables, as if they had been read from files.
 
 These are pairs (x, y), dictionaries of columns or of splits, data frames, and datasets of torch and Hugging Face. They
 are recognised by their attributes, so that none of these libraries has to be installed or imported.

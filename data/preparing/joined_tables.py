@@ -1,7 +1,7 @@
 """Stack tables with the same columns into one table.
 
 In a folder of such tables, each file usually has the rows of one user, such as a clinic. The parts of a dataset, such
-as train and test, are stacked too if they are to be divided anew. `row_files.py` puts files side by side instead.
+as train and test, are stacked too if they are to be split again. `row_files.py` puts files side by side instead.
 """
 
 from __future__ import annotations

@@ -198,7 +198,7 @@ class SourceOptions:
                 raise PreparationError(f"{option.flag} does not apply to {source}", hint=self._hint_on(name, allowed))
 
     def _hint_on(self, rejected: str, allowed: Sequence[str]) -> str:
-        """Return advice for somebody who has set an option that has no effect on the source."""
+        """Return advice on an option that has no effect on the source."""
         is_read_as_text = tuple(allowed) == TEXT_OPTIONS
         if is_read_as_text and self.column_names:
             return "if it has a table, add --read-as table"

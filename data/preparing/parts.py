@@ -1,7 +1,7 @@
 """Decide how to use the parts, such as train and test, of a dataset that is published in parts.
 
 By default, `choose_parts` keeps the division: the users train on one part, and another one is held out for evaluation.
-With `--held-out`, `merge_parts` joins the parts instead, so that they can be divided anew.
+With `--held-out`, `merge_parts` joins the parts instead, so that they can be split again.
 """
 
 from __future__ import annotations

@@ -70,7 +70,7 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
     used = [path for members in files_by_part.values() for path in members]
     nearby = list(files)
     if part_name(folder.absolute().name).part != WHOLE:
-        # The lists of names lie beside the folder `train`.
+        # The lists of names are beside the folder `train`.
         nearby += sorted(folder.absolute().parent.glob("*.txt"))
     lists = [path for path in nearby if path not in used]
 

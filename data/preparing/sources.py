@@ -1,4 +1,4 @@
-"""Read a source, which is any file or folder that somebody wants to train on, as images, a table or texts.
+"""Read a source, which is any file or folder with data to train on, as images, a table or texts.
 
 This is the first step of preparing data, and `conversion.py` is the second. The functions build on each other:
 

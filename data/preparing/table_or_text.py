@@ -1,7 +1,7 @@
 """Decide whether text files are read as tables or as prose for a language model, and ask if that is unclear.
 
 `verdict_on` judges the content of a file as "table", "text" or "unclear". This module adds what the options of
-`fedbus data prepare` reveal: somebody who names a column has a table, and somebody who names a tokenizer has prose.
+`fedbus data prepare` reveal: a named column implies a table, and a tokenizer implies prose.
 """
 
 from __future__ import annotations

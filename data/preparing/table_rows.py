@@ -1,6 +1,6 @@
 """Convert the labelled rows of a table into vectors of numbers.
 
-A `TableSchema` says how columns become values. `vectors_of` infers it, and `vectors_like` applies that of another
+A `TableSchema` describes how columns become values. `vectors_of` infers it, and `vectors_like` applies that of another
 table, so that held-out rows and the tables of other sites fit the same model.
 
 A gap is a missing value, and a user is the owner of some rows. A label is a class or a quantity. A quantity is stored

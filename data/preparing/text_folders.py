@@ -104,7 +104,7 @@ def read_text_classes(
 
 
 def _sample(folders_of: Mapping[Path, Folders], wanted: Collection[Folders]) -> list[Path]:
-    """Return some of the files that are not empty, and lie in one of the wanted subfolders."""
+    """Return some of the files that are not empty, and are in one of the wanted subfolders."""
     subfolders = {folders for folders in wanted if folders}
     inside = [path for path, folders in folders_of.items() if folders in subfolders]
     filled = [path for path in inside if path.stat().st_size]
