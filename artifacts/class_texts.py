@@ -1,4 +1,8 @@
-"""Write the text that stands for each class of a text classifier until the class has examples."""
+"""Write the text that stands for each class of a text classifier until the class has examples.
+
+A sentence encoder turns these texts into the first weights of a new head. So a model can tell `lost_card` from
+`card_arrival` before any training.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ def texts_for(classes: Sequence[str], descriptions: Mapping[str, object]) -> tup
 
 def as_words(name: str) -> str:
     """Return `card arrival` for `card_arrival` and `cardArrival`. Encoders know words better than identifiers."""
-    letters = [f" {letter}" if _starts_word(name, at) else letter for at, letter in enumerate(name)]
+    letters = [f" {letter}" if _starts_word(name, index) else letter for index, letter in enumerate(name)]
     words = "".join(letters).replace("_", " ").split()
     is_identifier = len(words) > 1 and " " not in name
     if not is_identifier:
@@ -43,10 +47,10 @@ def as_words(name: str) -> str:
     return " ".join(word.lower() if word.istitle() else word for word in words)
 
 
-def _starts_word(name: str, at: int) -> bool:
+def _starts_word(name: str, index: int) -> bool:
     """Return whether a capital begins a further word, as in `lostCard` and `ATMFee`, but not in `iPhone` or `PDFs`."""
-    if at < 2 or not name[at].isupper():
+    if index < 2 or not name[index].isupper():
         return False
-    following = name[at + 1 : at + 3]
+    following = name[index + 1 : index + 3]
     has_small_letters = len(following) == 2 and all(map(str.islower, following))
-    return name[at - 1].islower() or (name[at - 1].isalnum() and has_small_letters)
+    return name[index - 1].islower() or (name[index - 1].isalnum() and has_small_letters)

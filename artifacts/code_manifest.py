@@ -1,4 +1,8 @@
-"""Describe a model that only the users' own code knows: the names, shapes and first values of its tensors."""
+"""Describe a model that only the users' own code knows: the names, shapes and first values of its tensors.
+
+In a run with `--code`, a program of the participants trains the model, and fedbus only averages its tensors. There are
+no graphs, so this manifest takes the place of `ArtifactManifest`. `AnyManifest` is for code that handles every run.
+"""
 
 from __future__ import annotations
 
@@ -36,4 +40,6 @@ def parse_manifest(kind: str, content: bytes, fit: str | None = None) -> AnyMani
     """Return the manifest of a run with this task type and fit. Raise ValidationError if it is malformed."""
     if fit:
         return FitManifest.model_validate_json(content)
-    return (CodeManifest if kind == OWN_CODE else ArtifactManifest).model_validate_json(content)
+    if kind == OWN_CODE:
+        return CodeManifest.model_validate_json(content)
+    return ArtifactManifest.model_validate_json(content)

@@ -29,13 +29,17 @@ from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import ImageModel, load_base
 from fedbus.data.fashion_mnist import CLASSES, DEFAULT_SOURCE, load_split
 
-MEAN, STD = (0.5,), (0.5,)
+MEAN = (0.5,)
+STD = (0.5,)
 SCARCE_CLASSES = (CLASSES.index("sneaker"), CLASSES.index("bag"))
 IMAGE_POOL = (range(40_000), range(42_000, 60_000))
 """The Fashion-MNIST images to choose from: all but those of the sample's users."""
 SCARCE_IMAGES = 15
 """Number of images of each scarce class that the base model is trained on."""
-_EPOCHS, _BATCH, _RATE, _SEED = 11, 64, 2e-3, 0
+_EPOCHS = 11
+_BATCH = 64
+_RATE = 2e-3
+_SEED = 0
 DEFAULT_DIRECTORY = Path(__file__).parent / "default"
 OPTIONS = BuildOptions(mode="lora:8", optimizer="sgd", learning_rate=0.05, label_smoothing=0.1)
 # Ranges of test images. Use A to choose settings, and B only to report the final accuracy.

@@ -1,4 +1,8 @@
-"""Describe a model that is solved from sums. It has no graph, because fedbus's own code computes with it."""
+"""Describe the model of a fit, which is a run that solves a statistical model from sums over the sites' rows.
+
+Linear and additive models are fitted in this way, without gradient steps. fedbus's own code computes with them, so
+they have no ONNX graphs, and this manifest takes the place of `ArtifactManifest`. A role is the key of a file in it.
+"""
 
 from __future__ import annotations
 

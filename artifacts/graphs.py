@@ -26,7 +26,8 @@ N = TypeVar("N", bound=_Connected)
 
 def needed_nodes(nodes: Iterable[N], values: Iterable[str]) -> list[N]:
     """Return the nodes that these values depend on. The nodes are in topological order, and stay in it."""
-    needed, kept = set(values), list[N]()
+    needed = set(values)
+    kept: list[N] = []
     for node in reversed(list(nodes)):
         if needed.intersection(node.output):
             kept.append(node)

@@ -1,6 +1,10 @@
-"""Define and load an artifact folder's manifest, which describes its files, its model and its training.
+"""Define the manifest of an artifact folder, which tells clients and servers what its files are and how to train.
 
-A *role*, such as ``step``, is the key of a file in the manifest.
+Artifacts are the ONNX graphs and initial parameters that a build derives from a torch model. An *engine* is a way to
+run them, and opens some of the files. A *role*, such as ``step``, is the key of a file in the manifest. The *prefix*,
+or backbone, is the frozen layers before the first trained one.
+
+Clients of earlier versions reject unknown fields. So newer facts are entries of the free-form field `base`.
 """
 
 from __future__ import annotations
@@ -120,7 +124,9 @@ class ArtifactFile(ManifestPart):
 
 def _without_null(files: object) -> object:
     """Remove entries that are null. Older manifests list absent files as null."""
-    return {role: file for role, file in files.items() if file is not None} if isinstance(files, dict) else files
+    if not isinstance(files, dict):
+        return files
+    return {role: file for role, file in files.items() if file is not None}
 
 
 class BackboneSpec(ManifestPart):
@@ -256,7 +262,9 @@ class ArtifactManifest(ManifestPart):
         """
         needs_all = self.new_classes and isinstance(self.model, ImageSpec)
         chosen = self.base.get("train_on", "all" if needs_all else None)
-        return "all" if chosen == "all" else "mismatched" if chosen == "mismatched" else None
+        if chosen == "all":
+            return "all"
+        return "mismatched" if chosen == "mismatched" else None
 
     @property
     def epochs(self) -> int:
@@ -297,9 +305,12 @@ class ArtifactManifest(ManifestPart):
 
     @model_validator(mode="after")
     def _roles_have_files(self) -> Self:
-        if self.prefix is None and (split := self.files.keys() & set(_SPLIT_ROLES)):
+        split = self.files.keys() & set(_SPLIT_ROLES)
+        if self.prefix is None and split:
             raise ValueError(f"{', '.join(sorted(split))} without the field 'prefix'")
-        required = {TRAINABLE, *(_SPLIT_ROLES if self.prefix is not None else ())}
+        required = {TRAINABLE}
+        if self.prefix is not None:
+            required.update(_SPLIT_ROLES)
         if missing := required.union(*self.engines.values()) - self.files.keys():
             raise ValueError(f"no file for {', '.join(sorted(missing))}")
         return self
@@ -318,7 +329,8 @@ class ArtifactManifest(ManifestPart):
 
 def training_roles(*, split: bool) -> tuple[str, ...]:
     """Return the roles of the files that the engine `ort-training` opens, with or without a separate backbone."""
-    return *(_SPLIT_ROLES if split else _WHOLE_ROLES), "optimizer_model"
+    model_roles = _SPLIT_ROLES if split else _WHOLE_ROLES
+    return (*model_roles, "optimizer_model")
 
 
 def load_manifest(directory: Path, *, verify: bool = True) -> ArtifactManifest:

@@ -1,4 +1,9 @@
-"""Find out how to prepare data for a model: the size of its images, how to resize them, and its classes."""
+"""Find out how to prepare data for a model: the size of its images, how to resize them, and its classes.
+
+The model is a folder of training artifacts, whose manifest has these facts, or a folder of Hugging Face. There they are
+spread over `config.json` and the settings of the image processor in `FILE_NAME`, which is `preprocessor_config.json`.
+Models of the library timm have both in `config.json`, under "pretrained_cfg".
+"""
 
 from __future__ import annotations
 
@@ -9,20 +14,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import numpy as np
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.artifacts.errors import ManifestError
+from fedbus.artifacts.label_scale import quantity_of as quantity_of  # MOVED
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
-from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, TextClassifierSpec, TextSpec, VectorSpec
+from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import check_name_lengths, make_unique
-from fedbus.data.dataset import DatasetManifest, ExampleFormat
+from fedbus.data.dataset import ExampleFormat
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing, as_size
 from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
-from fedbus.data.tables.schema import SPREAD
 
 RESIZING_KEY = "resizing"
 """Key in the manifest's `base` of how the images of the model are resized."""
@@ -88,7 +92,8 @@ def image_steps(
 
 def pixels_warning(manifest: ArtifactManifest) -> str:
     """Return a warning if the artifacts are from a Hugging Face model without an image processor, else ""."""
-    config, model = manifest.base.get("config"), manifest.model
+    config = manifest.base.get("config")
+    model = manifest.model
     if not isinstance(model, ImageSpec) or not isinstance(config, dict):
         return ""
     if "processor" in manifest.base or "pretrained_cfg" in config:
@@ -118,7 +123,8 @@ def describe_resizing(resizing: Resizing) -> dict[str, Any]:
 
 def _resizing(manifest: ArtifactManifest, image: ImageFormat) -> Resizing:
     """Return how the artifacts say that images are resized. Early ones have only the settings of their processor."""
-    recorded, processor = manifest.base.get(RESIZING_KEY), manifest.base.get("processor")
+    recorded = manifest.base.get(RESIZING_KEY)
+    processor = manifest.base.get("processor")
     if recorded is not None:
         try:
             return _RESIZING_ADAPTER.validate_python(recorded)
@@ -153,7 +159,8 @@ def class_settings(classes: Sequence[str]) -> dict[str, Any]:
 
 def _classes(config: Mapping[str, Any], directory: Path) -> tuple[str, ...]:
     """Return the class names in a model's configuration, in the order of the logits."""
-    if isinstance(names := config.get("label_names"), list):
+    names = config.get("label_names")
+    if isinstance(names, list):
         # The library timm writes a list.
         return check_name_lengths(make_unique(map(str, names)))
     labels = config.get("id2label", {})
@@ -176,17 +183,3 @@ def _read_object(path: Path) -> Mapping[str, Any]:
     if not isinstance(content, dict):
         raise PreparationError(f"{path} is not a JSON object", hint=_HINT)
     return content
-
-
-def quantity_of(dataset: DatasetManifest) -> QuantitySpec | None:
-    """Return mean and standard deviation of the labels, or None if the labels of a dataset are not quantities."""
-    if dataset.quantity is None:
-        return None
-    if not dataset.images:
-        # The examples stay at sites, whose schema derives the range from their sums.
-        low, high = dataset.quantity.low, dataset.quantity.high
-        return QuantitySpec(mean=(low + high) / 2, deviation=abs(high - low) / (2 * SPREAD) or 1.0)
-    labels = [float(entry.label) for entry in dataset.images if entry.label is not None]
-    # Without labels, the levels show the range of the quantity.
-    values = np.array(labels or dataset.quantity.levels, np.float64)
-    return QuantitySpec(mean=float(values.mean()), deviation=float(values.std()) or 1.0)

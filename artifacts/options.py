@@ -23,7 +23,8 @@ _NAMES_PATTERN = re.compile(r"^(?=.*[.*?\[])[^\s]{1,200}$")
 STATE_ROWS: dict[OptimizerKind, int] = {"sgd": 0, "momentum": 1, "adamw": 2}
 """Number of vectors in the state of each optimizer."""
 MOMENTUM = 0.9
-BETAS, EPSILON = (0.9, 0.999), 1e-6
+BETAS = (0.9, 0.999)
+EPSILON = 1e-6
 """AdamW's constants in all engines."""
 NORM_EPSILON = 1e-6
 """Added to the gradient's norm so that clipping never divides by zero. onnxruntime's training build adds the same."""
@@ -41,7 +42,14 @@ class TrainMode:
     names: str = ""
 
     def __str__(self) -> str:
-        return {"last": f"last-{self.size}", "lora": f"lora:{self.size}", "names": self.names}.get(self.kind, self.kind)
+        match self.kind:
+            case "last":
+                return f"last-{self.size}"
+            case "lora":
+                return f"lora:{self.size}"
+            case "names":
+                return self.names
+        return self.kind
 
 
 def parse_mode(text: str) -> TrainMode:

@@ -1,4 +1,6 @@
-r"""Declare the bundled model ``perceptron``, whose updates contain the images. ``fedbus audit-privacy`` shows them.
+r"""Declare the bundled model ``perceptron``, with which ``fedbus audit-privacy`` shows that updates can leak data.
+
+Its first layer is linear in the pixels, so the training images can be reconstructed from the update of that layer.
 
 This command, in the root of a checkout, writes the bundled files::
 

@@ -20,25 +20,31 @@ class StageReporter:
     """
 
     def __init__(self, report: Stage) -> None:
-        self._report, self._part, self._started = report, "", 0.0
+        self._report = report
+        self._part = ""
+        self._started = 0.0
         self.detail = ""
 
     def __call__(self, part: str) -> None:
         """Begin the next part of the work."""
-        self._part, self._started, self.detail = part, time.monotonic(), ""
+        self._part = part
+        self._started = time.monotonic()
+        self.detail = ""
         self._report(part)
 
     def repeat(self) -> None:
         """Report the current part again, if there is one."""
         if self._part:
             seconds = f"{time.monotonic() - self._started:.0f} s"
-            self._report(f"{self._part} ({', '.join(filter(None, (self.detail, seconds)))})")
+            status = f"{self.detail}, {seconds}" if self.detail else seconds
+            self._report(f"{self._part} ({status})")
 
 
 @contextmanager
 def repeating(report: Stage, *, every_s: float = REPORT_INTERVAL_S) -> Iterator[StageReporter]:
     """Yield a `StageReporter` that repeats its reports until the block ends. They come from a thread of their own."""
-    progress, ended = StageReporter(report), Event()
+    progress = StageReporter(report)
+    ended = Event()
 
     def repeat() -> None:
         while not ended.wait(every_s):

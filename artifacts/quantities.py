@@ -27,7 +27,8 @@ def standardised_estimates(outputs: NDArray[np.float32], levels: NDArray[np.floa
 
     `outputs` are those for all levels, [n, levels], or only for the first and the last one, [n, 2].
     """
-    low, high = float(levels[0]), float(levels[-1])
+    low = float(levels[0])
+    high = float(levels[-1])
     # An output is the negative squared distance from its level. The distance from the first level leaves two values,
     # one on each side of it. The distance from the last level decides between them.
     from_low, from_high = np.sqrt(-outputs[:, [0, -1]].astype(np.float64)).T

@@ -1,6 +1,7 @@
 """Name the task types that both the manifests of artifacts and the settings of runs treat specially.
 
 A task type decides what a model's inputs and outputs mean. All of them are in ``agents/core/learning/task_types``.
+A fit is a run that solves a statistical model, such as a linear one, from sums over the sites' rows.
 """
 
 from __future__ import annotations

@@ -59,9 +59,11 @@ def read_weights(manifest: ArtifactManifest, files: Mapping[str, Path], trained:
 
 
 def _read_frozen(files: Mapping[str, Path]) -> Weights:
+    weights: Weights = {}
     try:
-        return {
-            name: value for role in _FROZEN_ROLES if role in files for name, value in load_file(files[role]).items()
-        }
+        for role in _FROZEN_ROLES:
+            if role in files:
+                weights |= load_file(files[role])
     except (OSError, SafetensorError) as error:
         raise ModelExportError(f"the weights cannot be read: {error}", hint="build the artifacts again") from None
+    return weights

@@ -21,7 +21,9 @@ from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import TOKENIZER_NAME
 
-_ONNX, _BYTES, _SAFETENSORS = "application/onnx", "application/octet-stream", "application/x-safetensors"
+_ONNX = "application/onnx"
+_BYTES = "application/octet-stream"
+_SAFETENSORS = "application/x-safetensors"
 FILES = {
     TRAINABLE: ("trainable.f32", _BYTES),
     "training_model": ("training_model.onnx", _ONNX),
@@ -64,11 +66,14 @@ def path_of(directory: Path, role: str) -> Path:
 
 def describe_files(directory: Path) -> dict[str, ArtifactFile]:
     """Return manifest entries by role for the artifact files that exist in a folder."""
-    return {
-        role: ArtifactFile(path=name, size=path.stat().st_size, sha256=sha256_of(path), media_type=media_type)
-        for role, (name, media_type) in FILES.items()
-        if (path := directory / name).exists()
-    }
+    files = {}
+    for role, (name, media_type) in FILES.items():
+        path = directory / name
+        if path.exists():
+            files[role] = ArtifactFile(
+                path=name, size=path.stat().st_size, sha256=sha256_of(path), media_type=media_type
+            )
+    return files
 
 
 @contextmanager
@@ -95,6 +100,7 @@ def staging(directory: Path) -> Iterator[Path]:
                 f"{directory} contains a dataset, which the artifacts would replace", hint="name another folder"
             )
     with _locked(directory):
+        # Refuse foreign files now, and not only after a build of several minutes.
         _built_files(directory)
     folder = Path(tempfile.mkdtemp(prefix=".build-", dir=directory))
     try:
@@ -112,7 +118,8 @@ def staging(directory: Path) -> Iterator[Path]:
 @contextmanager
 def _locked(directory: Path) -> Iterator[None]:
     """Let only one build at a time read or exchange the files of a folder."""
-    handle, deadline = os.open(directory, os.O_RDONLY), time.monotonic() + _LOCK_WAIT_S
+    handle = os.open(directory, os.O_RDONLY)
+    deadline = time.monotonic() + _LOCK_WAIT_S
     try:
         while not try_lock(handle):
             if time.monotonic() > deadline:
@@ -147,8 +154,9 @@ def _exchange(folder: Path, directory: Path, earlier: set[str]) -> None:
     manifest = (folder / MANIFEST_NAME).read_bytes()
     names = {name for name, _ in FILES.values()}
     built = {name for name in names if (folder / name).exists()}
+    earlier = earlier & names
     # If this process is interrupted, the next build reads from this list which files it may replace.
-    replaceable = {"files": {name: {"path": name} for name in sorted(names & earlier | built)}}
+    replaceable = {"files": {name: {"path": name} for name in sorted(earlier | built)}}
     write_atomically(directory / _PROGRESS_NAME, json.dumps(replaceable).encode())
     # `load_manifest` rejects a folder without a manifest, so a partly replaced build cannot be loaded. An equal build
     # keeps its manifest, because the process that wrote it may be about to read it.
@@ -157,7 +165,7 @@ def _exchange(folder: Path, directory: Path, earlier: set[str]) -> None:
             (directory / MANIFEST_NAME).unlink()
     for name in built:
         os.replace(folder / name, directory / name)
-    for name in names & earlier - built:
+    for name in earlier - built:
         (directory / name).unlink(missing_ok=True)
     write_atomically(directory / MANIFEST_NAME, manifest)
     (directory / _PROGRESS_NAME).unlink()

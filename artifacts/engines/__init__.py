@@ -14,13 +14,20 @@ from pathlib import Path
 
 from fedbus.bus.process.installation import pip_command
 
-ORDINARY_BUILD, TRAINING_BUILD = "onnxruntime", "onnxruntime-training-cpu"
+ORDINARY_BUILD = "onnxruntime"
+TRAINING_BUILD = "onnxruntime-training-cpu"
 
 
 def installed_builds() -> list[Distribution]:
     """Return the packages that have installed the folder ``onnxruntime``. Each overwrites files of the others."""
-    found = (Distribution.at(info) for folder in _folders() for info in folder.parent.glob("onnxruntime*.dist-info"))
-    return [package for package in found if "onnxruntime/__init__.py," in (package.read_text("RECORD") or "")]
+    builds: list[Distribution] = []
+    for folder in _folders():
+        for info in folder.parent.glob("onnxruntime*.dist-info"):
+            package = Distribution.at(info)
+            installed_files = package.read_text("RECORD") or ""
+            if "onnxruntime/__init__.py," in installed_files:
+                builds.append(package)
+    return builds
 
 
 def repair_command(keep: str | None = None) -> str:
@@ -32,7 +39,9 @@ def repair_command(keep: str | None = None) -> str:
     """
     builds = {build.name: f"{build.name}=={build.version}" for build in installed_builds()}
     chosen = [builds[name] for name in sorted(builds) if name not in (ORDINARY_BUILD, TRAINING_BUILD)]
-    install = pip_command("install", keep or next(iter(chosen), builds.get(ORDINARY_BUILD, ORDINARY_BUILD)))
+    if not keep:
+        keep = chosen[0] if chosen else builds.get(ORDINARY_BUILD, ORDINARY_BUILD)
+    install = pip_command("install", keep)
     return f"{pip_command('uninstall', *sorted(builds))} && {install}" if builds else install
 
 
@@ -52,9 +61,17 @@ def why_no_training_build() -> str | None:
 
 def _folders() -> list[Path]:
     package = importlib.util.find_spec("onnxruntime")
-    return [Path(folder) for folder in (package and package.submodule_search_locations) or ()]
+    if package is None:
+        return []
+    return [Path(folder) for folder in package.submodule_search_locations or ()]
 
 
 def _is_overwritten(build: Distribution) -> bool:
-    modules = [(Path(str(file.locate())), file.size) for file in build.files or () if "pybind11_state" in file.name]
-    return not modules or any(not path.is_file() or path.stat().st_size != size for path, size in modules)
+    """Return whether a build's compiled module is missing, or has another size than its installation recorded."""
+    files = build.files or ()
+    modules = [file for file in files if "pybind11_state" in file.name]
+    for module in modules:
+        path = Path(str(module.locate()))
+        if not path.is_file() or path.stat().st_size != module.size:
+            return True
+    return not modules

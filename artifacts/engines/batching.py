@@ -15,16 +15,9 @@ from typing import Any
 import numpy as np
 import onnx
 
+from fedbus.artifacts.engines.graph_builder import GraphBuilder
 from fedbus.artifacts.engines.separate_parameters import part_names, separate_parameters
-from fedbus.artifacts.engines.static_graph import (
-    Array,
-    GraphBuilder,
-    Node,
-    NotBatchableError,
-    Shape,
-    StaticGraph,
-    with_batch_size,
-)
+from fedbus.artifacts.engines.static_graph import Array, Node, NotBatchableError, Shape, StaticGraph, with_batch_size
 from fedbus.artifacts.graph_names import FEATURES, LOSS, NEW_PARAMETERS, NEW_STATE, PARAMETERS, STATE, TARGETS
 from fedbus.artifacts.graphs import needed_nodes
 
@@ -73,7 +66,10 @@ def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> FixedStep:
         graph, sizes = separated
         outputs = [LOSS, *part_names(NEW_PARAMETERS, len(sizes))]
         graph = replace(graph, nodes=tuple(needed_nodes(graph.nodes, outputs)))
-    user_inputs = {name for name in graph.inputs if name.split(".")[0] in USER_INPUTS} if many else set[str]()
+    user_inputs = set()
+    if many:
+        # The parts of a divided vector have names such as "parameters.0".
+        user_inputs = {name for name in graph.inputs if name.split(".")[0] in USER_INPUTS}
     return FixedStep(batch_users(graph, user_inputs, outputs), sizes)
 
 
@@ -89,21 +85,27 @@ def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Colle
     values |= {name: Value(name, graph.shapes[name], False) for name in graph.weights}
 
     def value_of(name: str) -> Value | None:
-        if name and name not in values:
+        if not name:
+            return None
+        if name not in values:
             constant = graph.constants[name]
             values[name] = Value(builder.constant(constant), constant.shape, False, constant)
-        return values[name] if name else None
+        return values[name]
 
     for node in graph.nodes:
         inputs = tuple(map(value_of, node.input))
         shapes = tuple(graph.shapes.get(name, ()) for name in node.output)
         call = Call(builder, node, inputs, shapes, users)
-        is_per_user = any(value.is_per_user for value in call.given)
-        names = (RULES.get(node.kind, _user_by_user) if is_per_user else _unchanged)(call)
+        is_per_user = any(value.is_per_user for value in call.operands)
+        rule = RULES.get(node.kind, _user_by_user) if is_per_user else _unchanged
+        names = rule(call)
         for name, new, shape in zip(node.output, names, shapes, strict=False):
             values[name] = Value(new, shape, is_per_user)
-    given = {name: (("users",) if name in user_inputs else ()) + graph.shapes[name] for name in graph.inputs}
-    return builder.model(given, {name: values[name].name for name in outputs})
+    input_shapes = {}
+    for name in graph.inputs:
+        user_axis = ("users",) if name in user_inputs else ()
+        input_shapes[name] = (*user_axis, *graph.shapes[name])
+    return builder.model(input_shapes, {name: values[name].name for name in outputs})
 
 
 @dataclass(frozen=True)
@@ -142,7 +144,7 @@ class Call:
     users: str
 
     @property
-    def given(self) -> list[Value]:
+    def operands(self) -> list[Value]:
         """The inputs without those that are left out."""
         return [value for value in self.inputs if value is not None]
 
@@ -150,13 +152,13 @@ class Call:
         """Return an attribute of the operator."""
         return self.node.attributes.get(name, default)
 
-    def constant(self, at: int) -> list[int] | None:
+    def constant(self, position: int) -> list[int] | None:
         """Return the integers of a constant input, or None if the input is left out.
 
         Raises:
             NotBatchableError: the input is not a constant.
         """
-        value = self.inputs[at] if at < len(self.inputs) else None
+        value = self.inputs[position] if position < len(self.inputs) else None
         if value is None:
             return None
         if value.constant is None:
@@ -188,6 +190,7 @@ class Call:
 
 
 Rule = Callable[[Call], list[str]]
+"""Adds the nodes that compute an operator for all users, and returns the names of their results."""
 
 
 def _unchanged(call: Call) -> list[str]:
@@ -196,75 +199,84 @@ def _unchanged(call: Call) -> list[str]:
 
 def _user_by_user(call: Call) -> list[str]:
     """Run the operator in a loop over the users, inside the graph."""
-    own = list(dict.fromkeys(value.name for value in call.given if value.is_per_user))
+    per_user = list(dict.fromkeys(value.name for value in call.operands if value.is_per_user))
     inputs = [value.name if value else "" for value in call.inputs]
-    return list(call.builder.add_loop(replace(call.node, input=tuple(inputs)), own))
+    return list(call.builder.add_loop(replace(call.node, input=tuple(inputs)), per_user))
 
 
 def _elementwise(call: Call) -> list[str]:
-    return call.emit([call.aligned(value, len(call.shapes[0])) for value in call.given])
+    return call.emit([call.aligned(value, len(call.shapes[0])) for value in call.operands])
 
 
 def _reshape(call: Call) -> list[str]:
-    return [call.reshaped(call.given[0].name, call.shapes[0])]
+    return [call.reshaped(call.operands[0].name, call.shapes[0])]
 
 
 def _transpose(call: Call) -> list[str]:
-    rank = len(call.given[0].shape)
+    rank = len(call.operands[0].shape)
     order = call.attribute("perm", range(rank)[::-1])
-    return call.emit([call.given[0].name], perm=[0, *(axis + 1 for axis in order)])
+    return call.emit([call.operands[0].name], perm=[0, *(axis + 1 for axis in order)])
 
 
 def _along_axis(default: int) -> Rule:
     """Return the rule for operators with an attribute `axis` and one data input."""
 
     def rule(call: Call) -> list[str]:
-        axis = call.attribute("axis", default) % len(call.given[0].shape)
-        return call.emit([call.given[0].name, *(value.name for value in call.given[1:])], axis=axis + 1)
+        axis = call.attribute("axis", default) % len(call.operands[0].shape)
+        return call.emit([call.operands[0].name, *(value.name for value in call.operands[1:])], axis=axis + 1)
 
     return rule
 
 
 def _concat(call: Call) -> list[str]:
     axis = call.attribute("axis") % len(call.shapes[0])
-    return call.emit([call.with_user_axis(value) for value in call.given], axis=axis + 1)
+    return call.emit([call.with_user_axis(value) for value in call.operands], axis=axis + 1)
 
 
 def _expand(call: Call) -> list[str]:
-    value, shape = call.given[0], call.shapes[0]
+    value = call.operands[0]
+    shape = call.shapes[0]
     return [call.builder.add("Expand", [call.aligned(value, len(shape)), _integers(call, (1, *shape))])]
 
 
 def _slice(call: Call) -> list[str]:
-    rank, starts = len(call.given[0].shape), call.constant(1)
-    axes = call.constant(3) or list(range(len(starts or ())))
+    rank = len(call.operands[0].shape)
+    starts = call.constant(1) or []
+    ends = call.constant(2) or []
+    axes = call.constant(3) or list(range(len(starts)))
     steps = call.constant(4) or [1] * len(axes)
-    places = [_integers(call, values) for values in (starts or (), call.constant(2) or ())]
+    places = [_integers(call, starts), _integers(call, ends)]
     shifted = _integers(call, [axis % rank + 1 for axis in axes])
-    return call.emit([call.given[0].name, *places, shifted, _integers(call, steps)])
+    return call.emit([call.operands[0].name, *places, shifted, _integers(call, steps)])
 
 
 def _pad(call: Call) -> list[str]:
-    rank, pads = len(call.given[0].shape), call.constant(1) or []
+    rank = len(call.operands[0].shape)
+    pads = call.constant(1) or []
     axes = call.constant(3) or list(range(rank))
-    widths = [0] * (2 * rank + 2)
-    for at, axis in enumerate(axes):
-        widths[axis % rank + 1], widths[rank + 2 + axis % rank] = pads[at], pads[at + len(axes)]
+    # ONNX lists the widths before all axes, and then those after them. The users' axis gets none.
+    before = [0] * (rank + 1)
+    after = [0] * (rank + 1)
+    for index, axis in enumerate(axes):
+        before[axis % rank + 1] = pads[index]
+        after[axis % rank + 1] = pads[index + len(axes)]
+    widths = before + after
     fill = [call.inputs[2].name] if len(call.inputs) > 2 and call.inputs[2] else []
-    return call.emit([call.given[0].name, _integers(call, widths), *fill])
+    return call.emit([call.operands[0].name, _integers(call, widths), *fill])
 
 
 def _reduce(call: Call) -> list[str]:
-    rank, axes = len(call.given[0].shape), call.constant(1)
+    rank = len(call.operands[0].shape)
+    axes = call.constant(1)
     if not axes:
         if call.attribute("noop_with_empty_axes", 0):
-            return [call.given[0].name]
+            return [call.operands[0].name]
         axes = list(range(rank))
-    return call.emit([call.given[0].name, _integers(call, sorted(axis % rank + 1 for axis in axes))])
+    return call.emit([call.operands[0].name, _integers(call, sorted(axis % rank + 1 for axis in axes))])
 
 
 def _gather(call: Call) -> list[str]:
-    data, indices = call.given
+    data, indices = call.operands
     axis = call.attribute("axis", 0) % len(data.shape)
     if not indices.is_per_user:
         return call.emit([data.name, indices.name], axis=axis + 1)
@@ -277,10 +289,10 @@ def _gather(call: Call) -> list[str]:
 
 
 def _layer_norm(call: Call) -> list[str]:
-    data, scale, *bias = call.given
+    data, scale, *bias = call.operands
     axis = call.attribute("axis", -1) % len(data.shape) - len(data.shape)
     if data.is_per_user and not any(value.is_per_user for value in (scale, *bias)):
-        return call.emit([value.name for value in call.given], axis=axis)
+        return call.emit([value.name for value in call.operands], axis=axis)
     # The operator has one scale for all rows, so the users' own scales are applied afterwards.
     ones = call.builder.constant(np.ones(data.shape[axis:], np.float32))
     result, *others = call.emit([call.with_user_axis(data), ones], axis=axis)
@@ -291,49 +303,54 @@ def _layer_norm(call: Call) -> list[str]:
 
 
 def _matmul(call: Call) -> list[str]:
-    left, right = call.given
-    shapes = (
-        (1, *left.shape) if len(left.shape) == 1 else left.shape,
-        ((*right.shape, 1) if len(right.shape) == 1 else right.shape),
-    )
-    rank = max(map(len, shapes))
-    factors = [
-        call.reshaped(value.name, (*[1] * (rank - len(shape)), *shape)) if value.is_per_user and value.shape != shape
-        else call.aligned(value, rank)
-        for value, shape in zip((left, right), shapes, strict=True)
-    ]  # fmt: skip
+    left, right = call.operands
+    # With the users' axis, a vector would look like a matrix. So it becomes a row or a column.
+    left_shape = (1, *left.shape) if len(left.shape) == 1 else left.shape
+    right_shape = (*right.shape, 1) if len(right.shape) == 1 else right.shape
+    rank = max(len(left_shape), len(right_shape))
+    factors = []
+    for value, shape in ((left, left_shape), (right, right_shape)):
+        if value.is_per_user and value.shape != shape:
+            leading_ones = [1] * (rank - len(shape))
+            factors.append(call.reshaped(value.name, (*leading_ones, *shape)))
+        else:
+            factors.append(call.aligned(value, rank))
     product = call.builder.add("MatMul", factors)
-    return [call.reshaped(product, call.shapes[0]) if 1 in (len(left.shape), len(right.shape)) else product]
+    has_vector = 1 in (len(left.shape), len(right.shape))
+    return [call.reshaped(product, call.shapes[0]) if has_vector else product]
 
 
 def _gemm(call: Call) -> list[str]:
-    left, right, *added = call.given
+    """Compute alpha * A @ B + beta * C. The operator itself takes only matrices, without an axis for the users."""
+    left, right, *added = call.operands
     same_for_all_rows = not added or len(added[0].shape) < 2 or added[0].shape[0] == 1
     are_shared = not any(value.is_per_user for value in (right, *added))
     if not call.attribute("transA", 0) and same_for_all_rows and are_shared:
         # All users' rows are multiplied at once.
         rows = call.builder.reshape(left.name, (-1, left.shape[-1]))
-        (product,) = call.emit([rows, *(value.name for value in call.given[1:])])
+        (product,) = call.emit([rows, *(value.name for value in call.operands[1:])])
         return [call.reshaped(product, call.shapes[0])]
-    factors = [
-        call.builder.add("Transpose", [value.name], {"perm": [0, 2, 1] if value.is_per_user else [1, 0]})
-        if call.attribute(name, 0)
-        else value.name
-        for value, name in ((left, "transA"), (right, "transB"))
-    ]
-    result = call.builder.add("MatMul", factors)
-    for value, name in ((None, "alpha"), *((value, "beta") for value in added)):
-        factor = np.array(call.attribute(name, 1.0), np.float32)
-        term = result if value is None else call.aligned(value, 2)
-        if factor != 1:
-            term = call.builder.add("Mul", [term, call.builder.constant(factor)])
-        result = term if value is None else call.builder.add("Add", [result, term])
+
+    def transposed_if(attribute: str, value: Value) -> str:
+        if not call.attribute(attribute, 0):
+            return value.name
+        order = [0, 2, 1] if value.is_per_user else [1, 0]
+        return call.builder.add("Transpose", [value.name], {"perm": order})
+
+    def scaled_by(attribute: str, name: str) -> str:
+        factor = np.array(call.attribute(attribute, 1.0), np.float32)
+        return name if factor == 1 else call.builder.add("Mul", [name, call.builder.constant(factor)])
+
+    product = call.builder.add("MatMul", [transposed_if("transA", left), transposed_if("transB", right)])
+    result = scaled_by("alpha", product)
+    for value in added:
+        result = call.builder.add("Add", [result, scaled_by("beta", call.aligned(value, 2))])
     return [result]
 
 
 def _of_images(call: Call) -> list[str]:
     """Treat the images of all users as one batch."""
-    images, *shared = call.given
+    images, *shared = call.operands
     if any(value.is_per_user for value in shared):
         # Copying the windows for a matrix product with each user's kernels takes longer than one user after the other.
         return _user_by_user(call)

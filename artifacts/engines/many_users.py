@@ -1,4 +1,9 @@
-"""Train many users at once with one ONNX graph, for simulations. All users start from the same parameters."""
+"""Train many simulated users at once with one ONNX graph. All users start from the same parameters.
+
+`batching.py` derives this graph from the artifacts' training step, for one batch size at a time. It may take the
+parameters as one vector, or divided into their tensors, which is faster. A model for which no such graph can be derived
+is trained user by user with the ordinary `StepEngine`, which also does all predictions.
+"""
 
 from __future__ import annotations
 
@@ -64,9 +69,11 @@ class ManyUsersEngine:
     """
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
-        self._manifest, self._files = manifest, files
+        self._manifest = manifest
+        self._files = files
         self._single = StepEngine(manifest, files, threads=threads)
-        self.features, self.predict = self._single.features, self._single.predict
+        self.features = self._single.features
+        self.predict = self._single.predict
         self._model: onnx.ModelProto | None = None
         self._sessions: dict[tuple[int, bool], _Session | None] = {}
         """The open sessions by batch size, for many users and for one. None if the graph does not allow it."""
@@ -76,15 +83,17 @@ class ManyUsersEngine:
         """The trained tensors of all users, each [users, values]."""
         self._state: Floats | None = None
         self._steps = np.zeros(0, np.int64)
+        """The number of steps that each user has taken."""
 
     def most_users(self, batch: int) -> int:
         """Return how many users can be trained at once, with batches of this size. At least 1.
 
         It is 1 if the model is large, or if it has a recurrent layer.
         """
+        # Each user has the old and the new parameters, and the optimizer's state, in float32.
         vectors = 2 + self._single.spec.state
-        each = self._manifest.memory.step_per_image * batch + 4 * vectors * self._manifest.trainable_count
-        most = min(_MOST_USERS, _CALL_BYTES // each)
+        user_bytes = self._manifest.memory.step_per_image * batch + 4 * vectors * self._manifest.trainable_count
+        most = min(_MOST_USERS, _CALL_BYTES // user_bytes)
         return most if most > 1 and self._session(batch, many=True) else 1
 
     def begin(self, base: Floats, learning_rate: float | None, users: int) -> None:
@@ -114,6 +123,7 @@ class ManyUsersEngine:
             EngineError: an array does not fit the model.
         """
         losses = np.zeros(len(users), np.float32)
+        # Users share a call if they need the same session, and have taken equally many steps.
         alike: dict[tuple[int, int], list[int]] = defaultdict(list)
         # In ascending order, so that consecutive users are recognised.
         for place in sorted(range(len(users)), key=users.__getitem__):
@@ -122,13 +132,7 @@ class ManyUsersEngine:
         for (size, _), places in alike.items():
             chosen = np.array([users[place] for place in places])
             batches = np.stack([_padded(features[place], size) for place in places])
-            targets = self._targets(np.concatenate([labels[place] for place in places]))
-            if len(targets) < len(places) * size:
-                lengths = np.array([len(labels[place]) for place in places])
-                spread = np.zeros((len(places), size, *targets.shape[1:]), np.float32)
-                spread[np.arange(size) < lengths[:, None]] = targets
-                targets = spread
-            targets = targets.reshape(len(places), size, *targets.shape[-len(self._single.spec.outputs) :])
+            targets = self._padded_targets([labels[place] for place in places], size)
             losses[places] = self._advance(chosen, batches, targets)
             self._steps[chosen] += 1
         return losses
@@ -144,9 +148,21 @@ class ManyUsersEngine:
     def _targets(self, labels: NDArray[np.int64]) -> Floats:
         return soft_targets(labels, self._single.spec.outputs, self._manifest.label_smoothing)
 
+    def _padded_targets(self, labels: Sequence[NDArray[np.int64]], size: int) -> Floats:
+        """Return the targets [users, size, ...] of several batches. Those of missing examples are zero."""
+        targets = self._targets(np.concatenate(labels))
+        shape = (len(labels), size, *targets.shape[1:])
+        if len(targets) == len(labels) * size:
+            return targets.reshape(shape)
+        lengths = np.array([len(batch) for batch in labels])
+        padded = np.zeros(shape, np.float32)
+        padded[np.arange(size) < lengths[:, None]] = targets
+        return padded
+
     def _advance(self, users: NDArray[np.int64], features: Floats, targets: Floats) -> Floats:
         """Take a step for users with the same number of earlier steps. All arrays have a first axis for the users."""
-        many, everyone = len(self._steps) > 1, len(users) == len(self._steps)
+        many = len(self._steps) > 1
+        everyone = len(users) == len(self._steps)
         session = self._session(features.shape[1], many=many)
         if many and session is None:
             raise EngineError(
@@ -155,14 +171,19 @@ class ManyUsersEngine:
         if session is None:
             return self._advance_alone(features[0], targets[0])
         self._divide(session.sizes)
-        # Slices of consecutive users are not copied.
-        rows: Any = slice(users[0], users[-1] + 1) if users[-1] - users[0] == len(users) - 1 else users
-        rows = rows if many else 0
-        feeds = {FEATURES: features if many else features[0], TARGETS: targets if many else targets[0]}
+        rows: Any
+        if many:
+            # Slices of consecutive users are not copied.
+            are_consecutive = users[-1] - users[0] == len(users) - 1
+            rows = slice(users[0], users[-1] + 1) if are_consecutive else users
+            feeds = {FEATURES: features, TARGETS: targets}
+        else:
+            # The graph for one user has no axis for the users.
+            rows = 0
+            feeds = {FEATURES: features[0], TARGETS: targets[0]}
+        for name, tensor in zip(_names(PARAMETERS, session.sizes), self._parameters, strict=True):
+            feeds[name] = tensor[rows]
         names = [LOSS, *_names(NEW_PARAMETERS, session.sizes)]
-        feeds |= {
-            name: tensor[rows] for name, tensor in zip(_names(PARAMETERS, session.sizes), self._parameters, strict=True)
-        }
         task = self._single.task_feeds()
         feeds[RATE] = task[RATE]
         if ANCHOR in task:
@@ -172,11 +193,11 @@ class ManyUsersEngine:
             feeds |= {STATE: self._state[rows], STEP: np.array(self._steps[users[0]] + 1, np.float32)}
             names.append(NEW_STATE)
         losses, *results = session.run.run(names, feeds)
-        for at, new in enumerate(results[: len(session.sizes)]):
+        for index, new in enumerate(results[: len(session.sizes)]):
             if everyone:
-                self._parameters[at] = new.reshape(len(users), -1)
+                self._parameters[index] = new.reshape(len(users), -1)
             else:
-                self._parameters[at][rows] = new.reshape(len(users), -1)
+                self._parameters[index][rows] = new.reshape(len(users), -1)
         if self._state is not None:
             self._state[rows] = results[-1]
         return np.asarray(losses, np.float32).reshape(-1)
@@ -206,7 +227,11 @@ class ManyUsersEngine:
         A model that ignores examples without a target can take a smaller last batch in the session of the others.
         """
         size = len(features)
-        larger = [opened for opened, many in self._sessions if many == (len(self._steps) > 1) and opened > size]
+        many = len(self._steps) > 1
+        larger = []
+        for batch, is_for_many in self._sessions:
+            if is_for_many == many and batch > size:
+                larger.append(batch)
         if not larger:
             return size
         if self._ignores_padding is None:
@@ -215,15 +240,16 @@ class ManyUsersEngine:
 
     def _find_padding_ignored(self, features: Floats, labels: NDArray[np.int64]) -> bool:
         """Take a step with and without an example that has no target, and return whether the results are equal."""
-        targets, results = self._targets(labels), []
+        targets = self._targets(labels)
+        results = []
         for padding in (0, 1):
             feeds = self._single.task_feeds().copy()
             size = len(features) + padding
-            loss = self._single.advance(feeds, _padded(features, size), _padded(targets, size, 0))
+            loss = self._single.advance(feeds, _padded(features, size), _padded(targets, size, factor=0))
             results.append((loss, feeds[PARAMETERS] - self._single.task_feeds()[PARAMETERS]))
         (loss, change), (padded_loss, padded_change) = results
         difference = np.linalg.norm(change - padded_change)
-        return bool(np.isclose(loss, padded_loss, 1e-5) and difference <= _TOLERANCE * np.linalg.norm(change))
+        return bool(np.isclose(loss, padded_loss, rtol=1e-5) and difference <= _TOLERANCE * np.linalg.norm(change))
 
     def _session(self, batch: int, *, many: bool) -> _Session | None:
         """Return the session for batches of this size, or None if there is none."""

@@ -33,7 +33,7 @@ class _NeedsVectorError(Exception):
 
 def part_names(name: str, count: int) -> tuple[str, ...]:
     """Return the names of a vector's parts."""
-    return tuple(f"{name}.{at}" for at in range(count))
+    return tuple(f"{name}.{index}" for index in range(count))
 
 
 def separate_parameters(graph: StaticGraph) -> tuple[StaticGraph, tuple[int, ...]] | None:
@@ -43,7 +43,8 @@ def separate_parameters(graph: StaticGraph) -> tuple[StaticGraph, tuple[int, ...
     Return None if an operator needs the whole vector, as those of a stateful optimizer do.
     """
     count = graph.shapes[PARAMETERS]
-    gradients = [node for node in graph.nodes if node.kind == "Concat" and graph.shapes[node.output[0]] == count]
+    concatenations = [node for node in graph.nodes if node.kind == "Concat"]
+    gradients = [node for node in concatenations if graph.shapes[node.output[0]] == count]
     if not gradients:
         return None
     sizes = tuple(prod(graph.shapes[name]) for name in gradients[0].input)
@@ -57,7 +58,8 @@ class _Separation:
     """Rewrites one graph node by node."""
 
     def __init__(self, graph: StaticGraph, sizes: Sequence[int]) -> None:
-        self._graph, self._sizes = graph, sizes
+        self._graph = graph
+        self._sizes = sizes
         self._shapes: dict[str, Shape] = dict(graph.shapes)
         self._constants: dict[str, Array] = dict(graph.constants)
         self._makers: dict[str, Node] = {}
@@ -78,17 +80,18 @@ class _Separation:
             maker = self._makers[part]
             source = maker.input[0] if maker.kind == "Reshape" else part
             self._emit("Identity", (source,), self._shapes[source], name)
-        given = [name for name in self._graph.inputs if name not in self._inputs]
+        other_inputs = [name for name in self._graph.inputs if name not in self._inputs]
         parts = [part for name in self._inputs for part in self._vectors[name].parts]
         return replace(
             self._graph,
             nodes=tuple(self._makers.values()),
-            inputs=(*given, *parts),
+            inputs=(*other_inputs, *parts),
             shapes=self._shapes,
             constants=self._constants,
         )
 
     def _add(self, node: Node) -> None:
+        """Copy a node that uses no whole vector. Replace one that does by the same operation on each of its parts."""
         output = node.output[0]
         vectors = [self._vectors[name] for name in node.input if name in self._vectors]
         if node.kind == "Concat" and self._shapes[output] == (sum(self._sizes),):
@@ -109,10 +112,13 @@ class _Separation:
     def _sliced(self, node: Node) -> str:
         """Return the part that a node cuts out of the parameters."""
         start, end = (int(self._constants[name].reshape(-1)[0]) for name in node.input[1:3])
-        starts = [0, *accumulate(self._sizes)]
-        if node.input[0] not in self._inputs or start not in starts[:-1] or starts[starts.index(start) + 1] != end:
+        bounds = [0, *accumulate(self._sizes)]
+        if node.input[0] not in self._inputs or start not in bounds[:-1]:
             raise _NeedsVectorError
-        return self._vectors[node.input[0]].parts[starts.index(start)]
+        index = bounds.index(start)
+        if bounds[index + 1] != end:
+            raise _NeedsVectorError
+        return self._vectors[node.input[0]].parts[index]
 
     def _sums(self, vector: _Vector) -> list[str]:
         return [self._emit("ReduceSum", (part,), (), attributes={"keepdims": 0}) for part in self._values(vector)]
@@ -122,7 +128,9 @@ class _Separation:
         (scalar,) = (name for name in node.input if name not in self._vectors)
         if prod(self._shapes[scalar]) != 1:
             raise _NeedsVectorError
-        return replace(vector, factor=self._emit("Mul", (vector.factor, scalar), ()) if vector.factor else scalar)
+        if vector.factor:
+            scalar = self._emit("Mul", (vector.factor, scalar), ())
+        return replace(vector, factor=scalar)
 
     def _combined(self, kind: str, left: _Vector, right: _Vector) -> list[str]:
         """Return the parts of the sum, difference or product of two vectors."""
@@ -135,8 +143,11 @@ class _Separation:
 
     def _plus_scaled(self, part: str, gradient: str, factor: str) -> str:
         """Return `part` + `factor` * `gradient`. If the gradient is a matrix product, scale its smaller factor."""
-        shape, matrix = self._shapes[part], self._makers.get(gradient)
-        product = self._makers.get(matrix.input[0]) if matrix and matrix.kind == "Reshape" else None
+        shape = self._shapes[part]
+        flattening = self._makers.get(gradient)
+        product = None
+        if flattening and flattening.kind == "Reshape":
+            product = self._makers.get(flattening.input[0])
         if product is None or product.kind != "MatMul" or len(self._shapes[product.output[0]]) != 2:
             return self._emit("Add", (part, self._emit("Mul", (gradient, factor), shape)), shape)
         sides = list(product.input)
@@ -144,7 +155,8 @@ class _Separation:
         sides[smaller] = self._emit("Mul", (sides[smaller], factor), self._shapes[sides[smaller]])
         extents = self._shapes[product.output[0]]
         change = self._emit("MatMul", tuple(sides), extents)
-        return self._reshape(self._emit("Add", (change, self._reshape(part, extents)), extents), shape)
+        updated = self._emit("Add", (change, self._reshape(part, extents)), extents)
+        return self._reshape(updated, shape)
 
     def _values(self, vector: _Vector) -> tuple[str, ...]:
         """Return the parts of a vector, multiplied by its factor."""
@@ -165,6 +177,7 @@ class _Separation:
         output: str | None = None,
         attributes: dict[str, int] | None = None,
     ) -> str:
+        """Append a node to the new graph, and return the name of its result."""
         output = output or f"separate.{kind}.{len(self._makers)}"
         self._makers[output] = Node(kind, inputs, (output,), attributes or {})
         self._shapes[output] = shape

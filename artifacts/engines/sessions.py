@@ -1,4 +1,8 @@
-"""Provide the base of the native engines: onnxruntime's sessions, opened without torch, with checked inputs."""
+"""Provide the base of the native engines: onnxruntime's sessions, opened without torch, with checked inputs.
+
+An engine predicts and trains with the files of an artifact folder. "Native" means in Python, and not in a browser. A
+task is one user's work in one round. Other modules import onnxruntime from here, so that it never loads torch.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +46,8 @@ __all__ = ["InferenceSession", "ort"]
 def session_options(threads: int) -> Any:
     """Return the options of a session that runs one operator at a time, with this many threads."""
     options = ort.SessionOptions()
-    options.intra_op_num_threads, options.inter_op_num_threads = threads, 1
+    options.intra_op_num_threads = threads
+    options.inter_op_num_threads = 1
     return options
 
 
@@ -65,7 +70,8 @@ class SessionEngine:
     """
 
     def __init__(self, manifest: ArtifactManifest, threads: int) -> None:
-        self.manifest, self.options = manifest, session_options(threads)
+        self.manifest = manifest
+        self.options = session_options(threads)
         self._batch = manifest.memory.forward_batch
         self._prefix: InferenceSession | None = None
         """The frozen backbone, if the model has one."""

@@ -1,4 +1,9 @@
-"""Train natively with a training step that was exported as an ONNX graph, without onnxruntime's training API."""
+"""Train in Python with a training step that was exported as an ONNX graph, without onnxruntime's training API.
+
+The graph is a pure function from parameters and a batch to new parameters. The engine only keeps its results, and feeds
+them to the next step. For each task, which is one user's work in one round, a client calls `begin`, then `features`
+once for its examples, `train_step` for each batch, and `parameters` at the end.
+"""
 
 from __future__ import annotations
 
@@ -92,7 +97,8 @@ class StepEngine(SessionEngine):
     def train_summed(self, features: Floats, labels: NDArray[np.int64]) -> float:
         """Like `train_step`, but with n times the learning rate, so that the steps of n examples add up."""
         feeds = self.task_feeds()
-        rate, feeds[RATE] = feeds[RATE], np.array(feeds[RATE] * len(labels), np.float32)
+        rate = feeds[RATE]
+        feeds[RATE] = np.array(rate * len(labels), np.float32)
         loss = self.train_step(features, labels)
         feeds[RATE] = rate
         return loss

@@ -1,4 +1,8 @@
-"""Make the frozen layers of a Vision Transformer skip patches, for the setting ``corrections``."""
+"""Make the frozen layers of a Vision Transformer skip half of an image's patches, which saves about half their work.
+
+Clients train on several augmented copies of each misclassified image. With the run setting ``corrections`` at "fast",
+they may pass these copies through the thinned layers. The ONNX file of the frozen layers is called the prefix.
+"""
 
 from __future__ import annotations
 
@@ -14,19 +18,28 @@ from fedbus.artifacts.model_specs import ImageSpec
 
 def kept_tokens(rows: int, columns: int) -> list[int]:
     """Return the class token, and the tokens of every second patch, like the white squares of a chessboard."""
-    return [0, *(1 + patch for patch in range(rows * columns) if sum(divmod(patch, columns)) % 2 == 0)]
+    tokens = [0]
+    for patch in range(rows * columns):
+        row, column = divmod(patch, columns)
+        if (row + column) % 2 == 0:
+            tokens.append(1 + patch)
+    return tokens
 
 
 def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
     """Return the ONNX model ``prefix`` of a ViT, changed so that its encoder gets only the ``kept_tokens``."""
     model = onnx.load(prefix)
-    graph, nodes = model.graph, list(model.graph.node)
+    graph = model.graph
+    nodes = list(model.graph.node)
     makers = {node.output[0]: node for node in nodes}
     constants = {tensor.name: tensor for tensor in graph.initializer}
     constants |= {node.output[0]: node.attribute[0].t for node in nodes if node.op_type == "Constant"}
-    patch, _ = attributes_of(next(node for node in nodes if node.op_type == "Conv"))["strides"]
+    patch_embedding = next(node for node in nodes if node.op_type == "Conv")
+    patch, _ = attributes_of(patch_embedding)["strides"]
     added = {"thinned.kept": kept_tokens(images.height // patch, images.width // patch)}
-    start = next(at for at, node in enumerate(nodes) if node.op_type == "LayerNormalization")
+
+    # The encoder begins at the first layer norm. From there on, no node may depend on the number of tokens.
+    start = next(index for index, node in enumerate(nodes) if node.op_type == "LayerNormalization")
     tokens = nodes[start].input[0]
     for node in nodes[start:]:
         node.input[:] = ["thinned.tokens" if name == tokens else name for name in node.input]
@@ -36,13 +49,17 @@ def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
             node.input[1] = f"thinned.{node.output[0]}"
             added[node.input[1]] = shape
             del node.attribute[:]
-        elif node.op_type == "Softmax" and (masked := makers[node.input[0]]).op_type == "Add":
+        elif node.op_type == "Softmax" and makers[node.input[0]].op_type == "Add":
             # The attention mask has a row for each token, and hides nothing.
-            node.input[0] = masked.input[0]
+            add_mask = makers[node.input[0]]
+            node.input[0] = add_mask.input[0]
     nodes.insert(start, helper.make_node("Gather", [tokens, "thinned.kept"], ["thinned.tokens"], axis=1))
+
+    # Drop what is no longer used, and the recorded shapes, which are wrong now.
     replace_all(graph.node, needed_nodes(nodes, [graph.output[0].name]))
     used = {name for node in graph.node for name in node.input}
     replace_all(graph.initializer, (tensor for tensor in graph.initializer if tensor.name in used))
-    graph.initializer.extend(numpy_helper.from_array(np.array(v, np.int64), name) for name, v in added.items())
+    for name, integers in added.items():
+        graph.initializer.append(numpy_helper.from_array(np.array(integers, np.int64), name))
     del graph.value_info[:]
     return bytes(model.SerializeToString())

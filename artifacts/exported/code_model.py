@@ -1,4 +1,8 @@
-"""Write a model that only the users' own code knows, as named tensors."""
+"""Export the model of a run with `--code`, in which a program of the participants does the training.
+
+fedbus has no graph of such a model. It knows only the names, shapes and types of its tensors, and keeps their values in
+one float32 vector. The export restores the tensors from this vector.
+"""
 
 from __future__ import annotations
 
@@ -32,14 +36,22 @@ lists the values in their order, and the code got (value - mean) / deviation."""
 
 def write_tensors(folder: Path, manifest: CodeManifest, trained: NDArray[np.float32]) -> Path:
     """Write the parameters as safetensors, and return the path."""
-    tensors = {each.name: _typed(trained[each.span], each).reshape(each.shape) for each in manifest.trainable}
+    tensors = {tensor.name: _typed(trained[tensor.span], tensor).reshape(tensor.shape) for tensor in manifest.trainable}
     write_atomically(folder / WEIGHTS, save(tensors, {"format": "pt"}))
     return folder / WEIGHTS
 
 
 def _typed(values: NDArray[np.float32], tensor: CodeTensor) -> NDArray[Any]:
+    """Convert values to the tensor's original type. Integers and truth values are rounded, and limited to its range."""
     if tensor.dtype.startswith("float"):
         return values.astype(tensor.dtype, copy=False)
-    low, high = (0, 1) if tensor.dtype == "bool" else (np.iinfo(tensor.dtype).min, np.iinfo(tensor.dtype).max)
+    if tensor.dtype == "bool":
+        low = 0
+        high = 1
+    else:
+        limits = np.iinfo(tensor.dtype)
+        low = limits.min
+        high = limits.max
     # As a float, the largest 64-bit integer is outside its type.
-    return np.asarray(np.rint(values.astype(np.float64).clip(low, np.nextafter(float(high), 0))), tensor.dtype)
+    below_high = np.nextafter(float(high), 0)
+    return np.asarray(np.rint(values.astype(np.float64).clip(low, below_high)), tensor.dtype)

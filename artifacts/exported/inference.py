@@ -1,4 +1,8 @@
-"""Export a trained model for inference as one ONNX file with its graph and weights, and predict with such a file."""
+"""Define the ONNX file that `fedbus model export` writes: a trained model with all its weights, for inference.
+
+The file describes its own input and classes in its metadata. `inference_model` writes it, and `InferenceModel` opens
+that of an image model again, so that fedbus can compare exported models.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,9 @@ from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.artifacts.weights import Weights
 from fedbus.data.tables.schema import Scaling
 
-TASK_TYPE_KEY, MODEL_SPEC_KEY, SCALING_KEY = "fedbus.kind", "fedbus.model", "fedbus.scaling"
+TASK_TYPE_KEY = "fedbus.kind"
+MODEL_SPEC_KEY = "fedbus.model"
+SCALING_KEY = "fedbus.scaling"
 """Keys of the ONNX file's metadata: the task type; the model's input and classes as JSON (`ModelFacts`); and the
 standardisation of its input values as JSON (`Scaling`), if the model has one."""
 

@@ -1,11 +1,15 @@
-"""Write and read model folders in Hugging Face's layout, as a full model or as a LoRA adapter."""
+"""Convert between the weights of a trained model and a folder in Hugging Face's layout: a full model or a LoRA adapter.
+
+`fedbus model export` writes such folders, and comparisons of models read them back. Neither needs torch or
+transformers. What only those libraries know, such as the configuration and the names of saved tensors, was recorded in
+the field `base` of the artifacts' manifest when they were built.
+"""
 
 from __future__ import annotations
 
 import json
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,21 +18,23 @@ from safetensors import SafetensorError
 from safetensors.numpy import load_file, save
 
 from fedbus.artifacts.errors import ModelExportError
+from fedbus.artifacts.exported.image_processor import processor_settings
 from fedbus.artifacts.lora_weights import OTHER_FORMATS_HINT, complete_weights, is_model_parameter, merge_lora
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
-from fedbus.artifacts.model_input import RESIZING_KEY, class_settings, input_of
+from fedbus.artifacts.model_input import class_settings
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import LORA_SCALE, parse_mode
 from fedbus.artifacts.weights import Weights
 from fedbus.bus.process.files import write_atomically
-from fedbus.data.errors import PreparationError
-from fedbus.data.image_format import Resizing
-from fedbus.data.image_processors import PLAIN_PROCESSOR, steps_of
 from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import markdown_text, some_of
 
-CONFIG, WEIGHTS, PROCESSOR, CARD = "config.json", "model.safetensors", "preprocessor_config.json", "README.md"
-ADAPTER_CONFIG, ADAPTER_WEIGHTS = "adapter_config.json", "adapter_model.safetensors"
+CONFIG = "config.json"
+WEIGHTS = "model.safetensors"
+PROCESSOR = "preprocessor_config.json"
+CARD = "README.md"
+ADAPTER_CONFIG = "adapter_config.json"
+ADAPTER_WEIGHTS = "adapter_model.safetensors"
 _ARTIFACTS_HINT = "name the artifacts that this model was trained with: --artifacts FOLDER"
 _PEFT_PREFIX = "base_model.model."
 # Parameter names of Vision Transformers in transformers 5, and their names in saved files, which all versions share.
@@ -89,50 +95,7 @@ def write_pretrained(
     if isinstance(manifest.model, TextClassifierSpec) or "pretrained_cfg" in config:
         # The image processor of a timm model reads `config.json`.
         return written
-    return [*written, _write(folder / PROCESSOR, _as_json(_image_processor(manifest)))]
-
-
-def _image_processor(manifest: ArtifactManifest) -> dict[str, Any]:
-    """Return the settings of an image processor that prepares images as in the training.
-
-    They are those of the base model if they have this result. Early versions of fedbus ignored some of them.
-    """
-    expected, facts = input_of(manifest), manifest.images
-    recorded, config = manifest.base.get("processor"), manifest.base.get("config")
-    original = recorded if isinstance(recorded, dict) else {}
-    model_type = str(config.get("model_type", "")) if isinstance(config, dict) else ""
-    size = {"height": facts.height, "width": facts.width}
-    for settings in (original, {**original, "size": size, "crop_size": size}):
-        with suppress(PreparationError):
-            steps = steps_of(settings, model_type, channels=facts.channels)
-            prepared = steps.size, steps.resizing, steps.mean, steps.std
-            same = prepared == ((facts.height, facts.width), expected.resizing, facts.mean, facts.std)
-            if original and same and (RESIZING_KEY in manifest.base or not steps.swaps_channels):
-                # The processor can have another class than the settings name, and so other defaults.
-                explicit = {"image_processor_type": steps.processor, "resample": expected.resizing.resample}
-                return {**{key: settings[key] for key in settings if key != "feature_extractor_type"}, **explicit}
-    return {
-        "image_processor_type": PLAIN_PROCESSOR,
-        "do_resize": True,
-        **_size_settings(expected.resizing, size),
-        "do_rescale": True,
-        "rescale_factor": 1 / 255,
-        "do_normalize": True,
-        "image_mean": list(facts.mean),
-        "image_std": list(facts.std),
-    }
-
-
-def _size_settings(resizing: Resizing, size: Mapping[str, int]) -> dict[str, Any]:
-    """Return the settings of `PLAIN_PROCESSOR` that resize and crop an image to this height and width."""
-    settings: dict[str, Any] = {"size": size}
-    if resizing.resample != Resizing.resample:
-        settings["resample"] = resizing.resample
-    if resizing.shortest_edge is not None:
-        settings["size"] = {"shortest_edge": resizing.shortest_edge}
-    elif resizing.whole is not None:
-        settings["size"] = dict(zip(("height", "width"), resizing.whole, strict=True))
-    return settings if settings["size"] == size else {**settings, "do_center_crop": True, "crop_size": size}
+    return [*written, _write(folder / PROCESSOR, _as_json(processor_settings(manifest)))]
 
 
 def write_tokenizer(folder: Path, files: Mapping[str, Path]) -> list[Path]:
@@ -153,7 +116,8 @@ def whole_tensors(manifest: ArtifactManifest, weights: Weights) -> Weights:
     if is_own(manifest):
         return tensors
     names = _saved_names(manifest, weights)
-    if missing := [saved_name for saved_name, name in names.items() if name not in tensors]:
+    missing = [saved_name for saved_name, name in names.items() if name not in tensors]
+    if missing:
         raise ModelExportError(
             f"from_pretrained would miss {some_of(missing)}", hint="export the ONNX model: --format onnx --format raw"
         )
@@ -218,7 +182,8 @@ def write_card(folder: Path, manifest: ArtifactManifest, about: str) -> Path:
     licence = manifest.model.licence.lower()
     if not re.fullmatch(r"[a-z][\w.+-]*", licence):
         # JSON is also YAML. Hubs expect several licences as a list.
-        licence = json.dumps(licence.split(", ") if re.fullmatch(r"[\w.+-]+(, [\w.+-]+)+", licence) else licence)
+        is_list = re.fullmatch(r"[\w.+-]+(, [\w.+-]+)+", licence)
+        licence = json.dumps(licence.split(", ") if is_list else licence)
     card = f"---\nlicense: {licence}\n---\n\n# {markdown_text(manifest.name)}\n\n{about}\n"
     return _write(folder / CARD, card.encode())
 
@@ -239,9 +204,8 @@ def read_pretrained(path: Path, manifest: ArtifactManifest, base: Weights) -> We
     """
     adapter = not (path / WEIGHTS).is_file()
     file = path / (ADAPTER_WEIGHTS if adapter else WEIGHTS)
-    # An adapter contains the LoRA tensors and the head. A full model contains everything except the LoRA tensors.
     if adapter:
-        names = {_PEFT_PREFIX + name: name for name in base if ".lora_" in name or name.startswith("classifier.")}
+        names = {_PEFT_PREFIX + name: name for name in base if _is_in_adapter(name)}
     else:
         names = _saved_names(manifest, base)
     try:
@@ -251,16 +215,23 @@ def read_pretrained(path: Path, manifest: ArtifactManifest, base: Weights) -> We
         raise ModelExportError(f"{file} cannot be read: {error}") from None
     except KeyError as error:
         raise ModelExportError(f"{file} has no tensor {error}", hint=_ARTIFACTS_HINT) from None
-    if wrong := [name for name, value in weights.items() if value.shape != base[name].shape]:
-        raise ModelExportError(
-            f"{file} belongs to another model: {wrong[0]} is {weights[wrong[0]].shape}, not {base[wrong[0]].shape}",
-            hint=_ARTIFACTS_HINT,
-        )
+    for name, value in weights.items():
+        if value.shape != base[name].shape:
+            raise ModelExportError(
+                f"{file} belongs to another model: {name} is {value.shape}, not {base[name].shape}",
+                hint=_ARTIFACTS_HINT,
+            )
     weights = {name: value.astype(np.float32) for name, value in weights.items()}
     return {**base, **weights} if adapter else complete_weights(weights, base)
 
 
+def _is_in_adapter(name: str) -> bool:
+    """Return whether a tensor belongs to LoRA or to the head."""
+    return ".lora_" in name or name.startswith("classifier.")
+
+
 def _fits(config: Mapping[str, Any], manifest: ArtifactManifest, weights: Weights) -> bool:
+    """Return whether a configuration is that of the Vision Transformer with these weights."""
     layers = len({name.split(".")[2] for name in weights if name.startswith("vit.layers.")})
     expected = {
         "model_type": "vit",
@@ -301,7 +272,8 @@ def _saved_names(manifest: ArtifactManifest, weights: Weights) -> dict[str, str]
     if isinstance(recorded, dict):
         return {saved_name: str(name) for saved_name, name in recorded.items()}
     names = {_hub_name(name): name for name in weights if is_model_parameter(name)}
-    if manifest.model.architecture != "ViTForImageClassification" and any(a != b for a, b in names.items()):
+    renames_tensors = any(saved_name != name for saved_name, name in names.items())
+    if manifest.model.architecture != "ViTForImageClassification" and renames_tensors:
         raise ModelExportError(
             f"the artifacts {manifest.name!r} are from an early version, without the names that transformers expects",
             hint=f"build them again, or {OTHER_FORMATS_HINT}",

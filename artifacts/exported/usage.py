@@ -2,41 +2,27 @@
 
 from __future__ import annotations
 
-import csv
-import io
-import re
-
-import numpy as np
 from PIL import Image
 
+from fedbus.artifacts.exported import table_program
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY
+from fedbus.artifacts.exported.table_program import ROWS as ROWS  # MOVED
+from fedbus.artifacts.exported.table_program import has_plain_cells as has_plain_cells  # MOVED
+from fedbus.artifacts.exported.table_program import table_usage as table_usage  # MOVED
 from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
-from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.image_format import ImageFormat, Resizing
-from fedbus.data.tables.marks import GAPS, NO_CELLS, YES_CELLS
 from fedbus.data.tables.schema import (
-    CategoryColumn,
-    Column,
-    DateColumn,
-    NumberColumn,
     Scaling,
     TableSchema,
-    YesNoColumn,
 )
 from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import markdown_text, some_of
 
 PICTURE = "picture.jpg"
-ROWS = "rows.csv"
-"""Name of the file with new rows that the program reads."""
 _EXAMPLE_TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we meet at noon?"]'
-_GROUPS = r"(?:\d\d,)*\d{3}(?!\d)"
-"""Matches what follows a separator of thousands, also in Indian numbers such as 1,23,456."""
-_FAR = 20
-"""Factor by which a number must miss the range of the training before the program warns. 9.755 alone can mean 9755."""
 
 
 def usage_section(
@@ -75,8 +61,8 @@ def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> s
 
     Without an ONNX file, there is only the program that reads rows.
     """
-    if table is not None and has_plain_cells(table):
-        return table_usage(table, _output_code(model, file) if file else "")
+    if table is not None and table_program.has_plain_cells(table):
+        return table_program.table_usage(table, _output_code(model, file) if file else "")
     if not file:
         return ""
     content = "token ids" if isinstance(model, TextSpec) else "values"
@@ -121,17 +107,17 @@ def _columns_table(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
     ]
     for name, mean, deviation in zip(names, scaling.mean, scaling.deviation, strict=True):
         lines.append(f"| {markdown_text(name)} | {mean:.9g} | {deviation:.9g} |")
-    if quantity_in(model):
-        return "\n".join(lines)
-    return "\n".join(
-        [*lines, "", f"The classes, in the order of the logits: {markdown_text(some_of(model.classes, 100))}."]
-    )
+    if not quantity_in(model):
+        lines += ["", f"The classes, in the order of the logits: {markdown_text(some_of(model.classes, 100))}."]
+    return "\n".join(lines)
 
 
 def _preprocessing_code(manifest: ArtifactManifest) -> str:
     """Return the program that prepares an image as `fedbus data prepare` does (``image_files.read_image``)."""
     expected = input_of(manifest)
-    grey, width, height = expected.image.channels == 1, expected.image.width, expected.image.height
+    grey = expected.image.channels == 1
+    width = expected.image.width
+    height = expected.image.height
     # The pipeline of transformers converts every image to RGB, even for a model with one channel.
     pipeline_note = (
         ' `pipeline("image-classification")` of transformers converts images to RGB, which this model does not accept.'
@@ -164,7 +150,8 @@ def _resizing_program(resizing: Resizing, target: ImageFormat) -> str:
         sides = f"{resizing.whole[1]}, {resizing.whole[0]}"
     else:
         return f"picture = photo.resize({size}, {resample})"
-    left, top = half.format(f"width - {size[0]}"), half.format(f"height - {size[1]}")
+    left = half.format(f"width - {size[0]}")
+    top = half.format(f"height - {size[1]}")
     return f"""width, height = {sides}
 left, top = {left}, {top}
 picture = photo.resize((width, height), {resample}).crop((left, top, left + {size[0]}, top + {size[1]}))"""
@@ -202,7 +189,7 @@ print(json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC_KEY}"]
 
 
 def _text_usage(manifest: ArtifactManifest, *, pretrained: bool, onnx: str) -> str:
-    """Return the programs for a text classifier. The arguments are those of ``usage``."""
+    """Return the programs for a text classifier. The arguments are those of ``usage_section``."""
     programs = [_texts_with_onnxruntime(onnx, has_tokenizer=TOKENIZER in manifest.files)] if onnx else []
     if pretrained:
         programs.append(_texts_with_transformers(manifest))
@@ -210,23 +197,19 @@ def _text_usage(manifest: ArtifactManifest, *, pretrained: bool, onnx: str) -> s
 
 
 def _texts_with_onnxruntime(file: str, *, has_tokenizer: bool) -> str:
-    imports, encode = (
-        (
-            "\nfrom tokenizers import Tokenizer",
-            f"""tokenizer = Tokenizer.from_file("{TOKENIZER_NAME}")
+    if has_tokenizer:
+        imports = "\nfrom tokenizers import Tokenizer"
+        encode = f"""tokenizer = Tokenizer.from_file("{TOKENIZER_NAME}")
 tokenizer.enable_truncation(model["tokens"])
 tokenizer.enable_padding(length=model["tokens"], pad_id=model["padding"])
-ids = numpy.array([encoding.ids for encoding in tokenizer.encode_batch(texts)], "float32")""",
-        )
-        if has_tokenizer
-        else (
-            "",
-            """ids = numpy.full((len(texts), model["tokens"]), model["padding"], "float32")
+ids = numpy.array([encoding.ids for encoding in tokenizer.encode_batch(texts)], "float32")"""
+    else:
+        # Each byte is a token.
+        imports = ""
+        encode = """ids = numpy.full((len(texts), model["tokens"]), model["padding"], "float32")
 for row, text in zip(ids, texts):
     encoded = text.encode()[: len(row)]
-    row[: len(encoded)] = list(encoded)""",
-        )
-    )
+    row[: len(encoded)] = list(encoded)"""
     return f"""With onnxruntime{" and tokenizers" if has_tokenizer else ""}, in this folder:
 
 ```python
@@ -271,168 +254,3 @@ features = {pooling["length"]:.9g} * torch.nn.functional.normalize(means - tenso
 logits = features.flatten(1) @ tensors["head.weight"].T + tensors["head.bias"]
 print([encoder.config.id2label[at] for at in logits.argmax(1).tolist()])
 ```"""
-
-
-def has_plain_cells(schema: TableSchema) -> bool:
-    """Return whether a CSV file can have the columns. It cannot if a cell has several numbers, as in NPZ files."""
-    return all(column.width == 1 for column in schema.columns if isinstance(column, NumberColumn))
-
-
-def table_usage(schema: TableSchema, output: str, *, keeps_gaps: bool = False) -> str:
-    """Return Markdown with an example of a CSV file, and with a program that prints the predictions for its rows.
-
-    Args:
-        schema: the schema of the training data. The program applies it as `fedbus data prepare` does.
-        output: the end of the program. It computes and prints the predictions for `examples`, float32 [n, values].
-            It is empty without an ONNX file.
-        keeps_gaps: whether a missing number becomes NaN, instead of the schema's value for gaps.
-    """
-    packages = ["numpy", *(["onnxruntime"] if output else []), *(["pandas"] if _has(schema, DateColumn) else [])]
-    result = "prints the predictions" if output else "makes the array `examples`, which is not standardised yet"
-    return f"""## Use it
-
-Save new rows as `{ROWS}`, with the columns of the original table in any order:
-
-{_fenced("csv", _example_csv(schema))}
-
-This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {" and ".join(packages)}:
-
-{_fenced("python", f"{_reading_code(schema, packages, keeps_gaps=keeps_gaps)}{output}")}"""
-
-
-def _reading_code(schema: TableSchema, packages: list[str], *, keeps_gaps: bool) -> str:
-    """Return a program that reads the rows into `examples`. It handles only the types of columns that the table has."""
-    encode = notation = ""
-    columns = 'json.load(file)["columns"]'
-    if keeps_gaps:
-        columns = f"[dict(column, gap=numpy.nan) for column in {columns}]"
-    if _has(schema, CategoryColumn):
-        encode += r"""
-    if column["type"] == "category":
-        names = column["categories"]
-        if cell not in names:
-            key = re.sub(r"^(-?\d+)\.0+$", r"\1", cell).casefold().rstrip(".")  # 2.0 is 2, and Oslo. is oslo
-            cell = next((name for name in names if name.casefold().rstrip(".") == key), cell)
-        is_other = cell.lower() not in GAPS and cell not in names
-        if is_other:
-            warn(f"{column['name']} has the unknown word {cell!r}, which counts as other")
-        return [cell == name for name in names] + [is_other]"""
-    if _has(schema, NumberColumn, DateColumn, YesNoColumn):
-        encode += """
-    if cell.lower() in GAPS:
-        return [column["gap"]]"""
-    if _has(schema, YesNoColumn):
-        encode += f"""
-    if column["type"] == "yes-no":
-        if cell.lower() in "{" ".join(sorted(YES_CELLS))}".split():
-            return [1]
-        if cell.lower() in "{" ".join(sorted(NO_CELLS))}".split():
-            return [0]
-        raise ValueError(cell)"""
-    if _has(schema, DateColumn):
-        day_first = "" if schema.day_first else ' and "." in cell'
-        encode += f"""
-    if column["type"] == "date":
-        date = pandas.to_datetime(cell, dayfirst=not cell[:4].isdigit(){day_first})
-        return [(date - pandas.Timestamp(column["first"])) / pandas.Timedelta(days=1)]"""
-    if _has(schema, NumberColumn):
-        # New rows can come from another program than those of the training. The sort keeps the schema's sign in a tie.
-        notation = rf"""
-# Find the decimal sign from the signs that cannot separate thousands.
-numbers = " ".join(row[column["name"]] for row in rows for column in columns if column["type"] == "number")
-signs = re.findall(r"(?<=\b0)[.,]|[.,](?=\d)(?!{_GROUPS})", numbers)
-decimal, thousands = sorted("{",." if schema.decimal == "," else ".,"}", key=signs.count, reverse=True)"""
-        if any(isinstance(column, NumberColumn) and column.unit for column in schema.columns):
-            encode += """
-    cell = cell.replace(column.get("unit", ""), "")"""
-        has_codes = any(isinstance(column, NumberColumn) and column.gap_codes for column in schema.columns)
-        codes = (
-            has_codes
-            * """
-    if value in column.get("gap_codes", []):
-        return [column["gap"]]"""
-        )
-        # Only signs before three digits are removed, so 72,5 in the wrong notation does not become 725.
-        encode += rf"""
-    cell = re.sub(re.escape(thousands) + r"(?={_GROUPS})", "", cell)
-    value, low, high = float(cell.replace(decimal, ".").strip("%€$£ ")), column["low"], column["high"]{codes}
-    if max(low - value, value - high) > {_FAR} * (high - low) or 0 < {_FAR} * value < low:
-        print(f"row {{number}}: {{column['name']}} is read as {{value:g}}, far outside {{low:g}} to {{high:g}};",
-              f"check its unit, and write {{decimal!r}} as the decimal sign")
-    return [value]"""
-    return f"""import csv, json, re, sys
-import {", ".join(packages)}
-
-GAPS = {sorted(GAPS)}
-
-def warn(problem):
-    print(f"row {{number}}: {{problem}}", file=sys.stderr)
-
-def encode(column, cell):{encode}
-
-def read(column, cell):
-    try:
-        return encode(column, cell.strip())
-    except ValueError:
-        warn(f"{{column['name']}} has the unreadable cell {{cell!r}}, which counts as empty")
-        return [column["gap"]]
-
-with open("{SCHEMA_NAME}", encoding="utf-8") as file:
-    columns = {columns}
-with open("{ROWS}", encoding="utf-8-sig", newline="") as file:
-    separator = max(",;\\t", key=file.readline().count)
-    file.seek(0)
-    reader = csv.DictReader(file, delimiter=separator, restval="")
-    needed = [column["name"] for column in columns]
-    reader.fieldnames = [name if name in needed else name.strip() for name in reader.fieldnames or []]
-    rows = list(reader)
-for name in needed:
-    if rows and name not in reader.fieldnames:
-        sys.exit(f"{ROWS} needs the column {{name!r}}; it has {{reader.fieldnames}}"){notation}
-examples, row_numbers = [], []
-for number, row in enumerate(rows, 2):
-    if all(row[name].strip().lower() in GAPS for name in reader.fieldnames):
-        print(f"row {{number}} is left out: it is empty")
-        continue
-    values = {{column["name"]: read(column, row[column["name"]]) for column in columns}}
-    missing = [name for name, encoded in values.items() if None in encoded]
-    if missing:
-        print(f"row {{number}} is left out: no value in the column {{missing[0]}}")
-    else:
-        row_numbers.append(number)
-        examples.append([value for encoded in values.values() for value in encoded])
-examples = numpy.array(examples, "float32").reshape(-1, {len(schema.value_names)})
-"""
-
-
-def _has(schema: TableSchema, *types: type[Column]) -> bool:
-    return any(isinstance(column, types) for column in schema.columns)
-
-
-def _example_csv(schema: TableSchema) -> str:
-    """Return a header and a row with typical cells."""
-    stream = io.StringIO()
-    writer = csv.writer(stream, delimiter=";" if schema.decimal == "," else ",", lineterminator="\n")
-    writer.writerow([column.name for column in schema.columns])
-    writer.writerow([_typical_cell(column, schema.decimal) for column in schema.columns])
-    return stream.getvalue()
-
-
-def _typical_cell(column: Column, decimal: str) -> str:
-    match column:
-        case CategoryColumn(categories=categories):
-            return categories[0] if categories else ""
-        case DateColumn(first=first):
-            return first
-        case YesNoColumn():
-            return "yes"
-        case _:
-            middle = (column.low + column.high) / 2
-            digits = np.format_float_positional(middle, precision=3, fractional=False, trim="-")
-            return f"{digits.replace('.', decimal)} {column.unit}".strip()
-
-
-def _fenced(language: str, text: str) -> str:
-    """Return a Markdown code block. Its fence is longer than all runs of backticks in the text, which cannot end it."""
-    fence = "`" * max(3, 1 + max(map(len, re.findall("`+", text)), default=0))
-    return f"{fence}{language}\n{text.rstrip()}\n{fence}"

@@ -1,4 +1,8 @@
-"""Combine the artifacts' graphs and weights into one ONNX model, from raw inputs to logits or to a quantity."""
+"""Combine the artifacts' graphs and weights into one ONNX model, from raw inputs to logits or to a quantity.
+
+For training, a model is spread over several files, and takes its parameters as inputs. `inference.py` uses these
+functions to undo that for an export. `files` has the paths of the artifact files by their keys in the manifest.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +64,9 @@ def whole_predict_model(manifest: ArtifactManifest, files: Mapping[str, Path], w
 
 def add_standardisation(model: Any, source: str, scaling: Scaling) -> None:
     """Insert (source - mean) / deviation before the model, computed in float64 as for the training data."""
-    graph, make_node, standardised = model.graph, onnx.helper.make_node, "scaling.out"
+    graph = model.graph
+    make_node = onnx.helper.make_node
+    standardised = "scaling.out"
     for node in graph.node:
         node.input[:] = [standardised if name == source else name for name in node.input]
     scaling_nodes = [
@@ -86,25 +92,36 @@ def _with_weights(path: Path, weights: Weights) -> Any:
 
 
 def return_quantity(model: Any, spec: ModelFacts) -> None:
-    """Replace the only output of an ONNX model, float32 [n, levels], by QUANTITY. Do not change a classifier."""
-    if (quantity := quantity_in(spec)) is None:
+    """Replace the only output of an ONNX model, float32 [n, levels], by QUANTITY. Do not change a classifier.
+
+    Levels are fixed values of the quantity. The output for each is the negative squared distance of the estimate from
+    it, so the distances from the first and the last level determine the estimate.
+    """
+    quantity = quantity_in(spec)
+    if quantity is None:
         return
     levels = standardised_levels(spec.classes, quantity).astype(np.float64)
-    low, high = levels[0], levels[-1]
-    graph, earlier, outputs = model.graph, len(model.graph.node), model.graph.output[0].name
+    low = levels[0]
+    high = levels[-1]
+    graph = model.graph
+    earlier = len(model.graph.node)
+    outputs = model.graph.output[0].name
 
     def add(operator: str, *inputs: str, result: str = "", **attributes: Any) -> str:
         name = result or f"quantity.step_{len(graph.node) - earlier}"
         graph.node.append(helper.make_node(operator, inputs, [name], **attributes))
         return name
 
+    def distance_from(level: str) -> str:
+        output = add("Gather", outputs, level, axis=1)
+        return add("Sqrt", add("Neg", add("Cast", output, to=TensorProto.DOUBLE)))
+
     # The same computation as `standardised_estimates` in `fedbus.artifacts.quantities`.
-    from_low, from_high = (
-        add("Sqrt", add("Neg", add("Cast", add("Gather", outputs, at, axis=1), to=TensorProto.DOUBLE)))
-        for at in ("quantity.first", "quantity.last")
-    )
+    from_low = distance_from("quantity.first")
+    from_high = distance_from("quantity.last")
     is_below = add("Greater", from_high, add("Max", from_low, "quantity.range"))
-    standardised = add("Add", add("Where", is_below, add("Neg", from_low), from_low), "quantity.low")
+    offset = add("Where", is_below, add("Neg", from_low), from_low)
+    standardised = add("Add", offset, "quantity.low")
     scaled = add("Mul", standardised, "quantity.deviation")
     add("Cast", add("Add", scaled, "quantity.mean"), to=TensorProto.FLOAT, result=QUANTITY)
     constants = {
@@ -116,6 +133,6 @@ def return_quantity(model: Any, spec: ModelFacts) -> None:
         "mean": np.float64(quantity.mean),
     }
     graph.initializer.extend(
-        numpy_helper.from_array(np.asarray(v), f"quantity.{name}") for name, v in constants.items()
+        numpy_helper.from_array(np.asarray(value), f"quantity.{name}") for name, value in constants.items()
     )
     replace_all(graph.output, [helper.make_tensor_value_info(QUANTITY, TensorProto.FLOAT, ["n"])])

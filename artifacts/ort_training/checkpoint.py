@@ -19,8 +19,12 @@ EXPORT_ROLES = ("eval_model", "checkpoint")
 # The vtable offset of a field is 4 + 2 * its position in the schema.
 _IDENTIFIER = b"ODTC"
 _MODULE_STATE = 6
-_TRAINABLE_TENSORS, _FROZEN_TENSORS = 4, 6
-_NAME, _DIMS, _DATA_TYPE, _RAW_DATA = 4, 8, 10, 12
+_TRAINABLE_TENSORS = 4
+_FROZEN_TENSORS = 6
+_NAME = 4
+_DIMS = 8
+_DATA_TYPE = 10
+_RAW_DATA = 12
 _FLOAT = 1
 
 
@@ -37,10 +41,11 @@ def read_checkpoint(path: Path) -> dict[str, NDArray[np.float32]]:
         content = path.read_bytes()
         if content[4:8] != _IDENTIFIER:
             raise ValueError("the file identifier is missing")
-        state = _inner(Table(content, int.from_bytes(content[:4], "little")), _MODULE_STATE)
-        return dict(
-            _tensor(table) for vector in (_TRAINABLE_TENSORS, _FROZEN_TENSORS) for table in _tables(state, vector)
-        )
+        root = Table(content, int.from_bytes(content[:4], "little"))
+        state = _inner(root, _MODULE_STATE)
+        parameters = dict(map(_tensor, _tables(state, _TRAINABLE_TENSORS)))
+        parameters.update(map(_tensor, _tables(state, _FROZEN_TENSORS)))
+        return parameters
     except (OSError, ValueError, TypeError, OutsideError) as error:
         raise ModelExportError(f"the checkpoint cannot be read: {error}", hint="build the artifacts again") from None
 
@@ -53,6 +58,7 @@ def _field_offset(table: Any, field: int) -> int:
 
 
 def _inner(table: Any, field: int) -> Any:
+    """Return the table that a field refers to."""
     return type(table)(table.Bytes, table.Indirect(table.Pos + _field_offset(table, field)))
 
 

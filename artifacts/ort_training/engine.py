@@ -93,7 +93,8 @@ class NativeTrainer(SessionEngine):
     def evaluate(self, inputs: Floats, labels: NDArray[np.int64]) -> tuple[float, Floats]:
         """Return the mean loss of the batch, with label smoothing, and the logits float32 [n, classes]."""
         self._check_labels(labels, len(inputs))
-        losses, logits = 0.0, []
+        losses = 0.0
+        logits = []
         for part, targets in zip(self._parts(self.features(inputs)), self._parts(labels), strict=True):
             fetches = ort.OrtValueVector()
             self._module.eval_step([part, targets], fetches)
@@ -143,10 +144,12 @@ class NativeTrainer(SessionEngine):
         self._close()
         part = "" if self._backbone is None else "suffix_"
         with opening():
-            training, evaluation = self._files[f"{part}training_model"], self._files[f"{part}eval_model"]
+            training = self._files[f"{part}training_model"]
+            evaluation = self._files[f"{part}eval_model"]
             self._state = ort.load_checkpoint(self._files[f"{part}checkpoint"])
             self._module = ort.Module(training, self._state, evaluation, self._device, self.options)
-            self._optimizer_model = self._optimizer_model or Path(self._files["optimizer_model"]).read_bytes()
+            if not self._optimizer_model:
+                self._optimizer_model = Path(self._files["optimizer_model"]).read_bytes()
         count = self._module.get_parameters_size(True)
         if count != self.manifest.trainable_count:
             raise EngineError(

@@ -14,10 +14,19 @@ from collections.abc import Iterator
 
 from fedbus.artifacts.errors import OptimizerModelError
 
-_MODEL_GRAPH, _GRAPH_INITIALIZER = 7, 5
-_TENSOR_DIMS, _TENSOR_TYPE, _TENSOR_NAME, _TENSOR_RAW = 1, 2, 8, 9
+# Field numbers of ModelProto, GraphProto and TensorProto, and the number of the data type float32.
+_MODEL_GRAPH = 7
+_GRAPH_INITIALIZER = 5
+_TENSOR_DIMS = 1
+_TENSOR_TYPE = 2
+_TENSOR_NAME = 8
+_TENSOR_RAW = 9
 _FLOAT = 1
-_VARINT, _EIGHT_BYTES, _LENGTH, _FOUR_BYTES = 0, 1, 2, 5
+# Wire types of protobuf.
+_VARINT = 0
+_EIGHT_BYTES = 1
+_LENGTH = 2
+_FOUR_BYTES = 5
 # Maximum bytes of a varint, because each byte stores 7 of at most 64 bits.
 _LONGEST_VARINT = 10
 _HINT = "rebuild the artifacts"
@@ -38,8 +47,8 @@ def with_learning_rate(optimizer_model: bytes, initializer: str, learning_rate: 
         rate = struct.pack("<f", math.inf)
     if not 0 < struct.unpack("<f", rate)[0] < math.inf:
         raise OptimizerModelError(f"the learning rate {learning_rate} is not a positive finite number")
-    at = _find_initializer(optimizer_model, initializer)
-    return optimizer_model[:at] + rate + optimizer_model[at + 4 :]
+    offset = _find_initializer(optimizer_model, initializer)
+    return optimizer_model[:offset] + rate + optimizer_model[offset + 4 :]
 
 
 def _find_initializer(model: bytes, name: str) -> int:
@@ -49,26 +58,32 @@ def _find_initializer(model: bytes, name: str) -> int:
             continue
         for field, span in _fields(model, graph_span):
             if field == _GRAPH_INITIALIZER and not isinstance(span, int):
-                at = _raw_float(model, span, name.encode())
-                if at is not None:
-                    return at
+                offset = _raw_float(model, span, name.encode())
+                if offset is not None:
+                    return offset
     raise OptimizerModelError(f"the optimizer model has no float32 [1] initializer {name!r}", hint=_HINT)
 
 
 def _raw_float(model: bytes, tensor: ByteRange, name: bytes) -> int | None:
     """Return the offset of a tensor's raw value if the tensor is a float32 [1] with this name, else None."""
-    name_matches, data_type, dims, raw = False, 0, list[int](), None
+    name_matches = False
+    data_type = 0
+    dims: list[int] = []
+    raw = None
     for field, value in _fields(model, tensor):
         if isinstance(value, int):
-            data_type = value if field == _TENSOR_TYPE else data_type
-            dims += [value] if field == _TENSOR_DIMS else []
+            if field == _TENSOR_TYPE:
+                data_type = value
+            elif field == _TENSOR_DIMS:
+                dims.append(value)
         elif field == _TENSOR_NAME:
             name_matches = model[slice(*value)] == name
         elif field == _TENSOR_RAW:
             raw = value
-    if not name_matches or data_type != _FLOAT or dims != [1] or raw is None or raw[1] - raw[0] != 4:
+    if not name_matches or data_type != _FLOAT or dims != [1] or raw is None:
         return None
-    return raw[0]
+    start, end = raw
+    return start if end - start == 4 else None
 
 
 def _fields(model: bytes, span: ByteRange) -> Iterator[tuple[int, int | ByteRange]]:
@@ -77,35 +92,36 @@ def _fields(model: bytes, span: ByteRange) -> Iterator[tuple[int, int | ByteRang
     The value is a number for varints and a span for length-delimited fields. Fixed-size fields are skipped. Raises
     OptimizerModelError when the bytes are not a protobuf message.
     """
-    at, end = span
-    while at < end:
-        key, at = _varint(model, at, end)
-        number, wire = key >> 3, key & 7
+    offset, end = span
+    while offset < end:
+        key, offset = _varint(model, offset, end)
+        number = key >> 3
+        wire = key & 7
         if wire == _VARINT:
-            value, at = _varint(model, at, end)
+            value, offset = _varint(model, offset, end)
             yield number, value
             continue
         if wire == _LENGTH:
-            size, at = _varint(model, at, end)
+            size, offset = _varint(model, offset, end)
         elif wire in (_EIGHT_BYTES, _FOUR_BYTES):
             size = 8 if wire == _EIGHT_BYTES else 4
         else:
             raise OptimizerModelError("the optimizer model is not an ONNX model", hint=_HINT)
-        if size > end - at:
+        if size > end - offset:
             raise OptimizerModelError("the optimizer model is not an ONNX model: it is truncated", hint=_HINT)
         if wire == _LENGTH:
-            yield number, (at, at + size)
-        at += size
+            yield number, (offset, offset + size)
+        offset += size
 
 
-def _varint(model: bytes, at: int, end: int) -> tuple[int, int]:
+def _varint(model: bytes, offset: int, end: int) -> tuple[int, int]:
     """Return the varint at an offset, and the offset after it."""
     value = 0
     for index in range(_LONGEST_VARINT):
-        if at + index >= end:
+        if offset + index >= end:
             break
-        byte = model[at + index]
+        byte = model[offset + index]
         value |= (byte & 0x7F) << (7 * index)
         if byte < 0x80:
-            return value, at + index + 1
+            return value, offset + index + 1
     raise OptimizerModelError("the optimizer model is not an ONNX model: it has an invalid varint", hint=_HINT)

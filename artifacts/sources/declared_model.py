@@ -1,17 +1,14 @@
 """Declare a user's torch module as a model: ``fedbus.Model``, with ``Images``, ``Vectors`` or ``Text`` as its input.
 
-The numbers and names that a program passes often come from numpy, pandas or torch, such as ``y.max() + 1`` or
-``numpy.unique(y)``. The classes convert them to Python's own types.
+These classes are part of the public API. They check their arguments at once, so that an error points to the line that
+declares the model. The build then reads a `Model` through the protocol `Buildable`, and describes it in the manifest.
 """
 
 from __future__ import annotations
 
-import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from enum import Enum, EnumMeta
 from errno import ENOENT
 from math import prod
 from os import PathLike, strerror
@@ -21,12 +18,23 @@ from typing import TYPE_CHECKING, Any
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.artifacts.quantities import standardised_levels
+from fedbus.artifacts.sources.declared_values import (
+    class_names,
+    decimal_numbers,
+    describe_value,
+    items_of,
+    whole_number,
+)
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, REGRESSION
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.dataset import MAX_VALUES, ExampleFormat
 from fedbus.data.image_format import MAX_SIDE, as_size, sides
 from fedbus.data.tokens import TOKENIZER_NAME
-from fedbus.data.wording import count_of, short
+from fedbus.data.wording import count_of
+
+if TYPE_CHECKING:
+    from torch import Tensor
+    from torch.nn import Module
 
 MAX_VOCABULARY = 1 << 24
 """Largest number of token ids. They are stored as float32, which represents no larger integers exactly."""
@@ -66,14 +74,15 @@ class Images(_Input):
 
     def __post_init__(self) -> None:
         """Raise ExportError for images that fedbus cannot prepare."""
-        channels = _whole_number(self.channels, "the number of channels of fedbus.Images", most=MAX_SIDE)
+        channels = whole_number(self.channels, "the number of channels of fedbus.Images", most=MAX_SIDE)
         if channels not in (1, 3):
             height, width = sides(_size(self.size))
             raise ExportError(
                 f"fedbus prepares images with 1 or 3 channels, not {channels}",
                 hint=f"for photos, pass channels=3; otherwise {_vectors_hint((channels, height, width))}",
             )
-        mean, std = (_decimal_numbers(getattr(self, name), f"the {name} of fedbus.Images") for name in ("mean", "std"))
+        mean = decimal_numbers(self.mean, "the mean of fedbus.Images")
+        std = decimal_numbers(self.std, "the std of fedbus.Images")
         _replace(self, size=_size(self.size), channels=channels, mean=mean, std=std)
         means, deviations = self._statistics()
         if min(deviations) <= 0:
@@ -105,9 +114,11 @@ class Vectors(_Input):
     def __post_init__(self) -> None:
         """Raise ExportError unless the number of values is valid."""
         hint = "pass the number of columns, such as fedbus.Vectors(X.shape[1])"
-        shape = [length for length in _items_of(self.values) or () if isinstance(length, int)]
-        hint = _vectors_hint(shape) if len(shape) > 1 else hint
-        _replace(self, values=_whole_number(self.values, "the length of fedbus.Vectors", most=MAX_VALUES, hint=hint))
+        items = items_of(self.values) or ()
+        shape = [length for length in items if isinstance(length, int)]
+        if len(shape) > 1:
+            hint = _vectors_hint(shape)
+        _replace(self, values=whole_number(self.values, "the length of fedbus.Vectors", most=MAX_VALUES, hint=hint))
 
     def spec(self, **common: Any) -> ModelFacts:
         """Return the manifest's description of a model with this input. `common` are the fields of all models."""
@@ -137,10 +148,10 @@ class Text(_Input):
 
     def __post_init__(self) -> None:
         """Raise ExportError for a number out of range, and FileNotFoundError if the tokenizer does not exist."""
-        _replace(self, tokens=_whole_number(self.tokens, "the number of tokens of fedbus.Text", most=MAX_VALUES))
-        _replace(self, padding=_whole_number(self.padding, "the padding of fedbus.Text", least=0, most=MAX_VOCABULARY))
+        _replace(self, tokens=whole_number(self.tokens, "the number of tokens of fedbus.Text", most=MAX_VALUES))
+        _replace(self, padding=whole_number(self.padding, "the padding of fedbus.Text", least=0, most=MAX_VOCABULARY))
         if self.vocabulary is not None:
-            size = _whole_number(
+            size = whole_number(
                 self.vocabulary,
                 "the vocabulary of fedbus.Text",
                 least=2,
@@ -180,13 +191,13 @@ def _replace(declared: _Input, **values: object) -> None:
 
 def _size(value: object) -> int | tuple[int, int]:
     """Return the side of square images, or their height and width."""
-    lengths = _items_of(value) or [value]
+    lengths = items_of(value) or [value]
     if len(lengths) > 2:
         raise ExportError(
-            f"the size of fedbus.Images is one number, or height and width, not {_as_text(value)}",
+            f"the size of fedbus.Images is one number, or height and width, not {describe_value(value)}",
             hint="give the channels by name, as in fedbus.Images(224, channels=3)",
         )
-    pixels = [_whole_number(length, "the size of fedbus.Images", most=MAX_SIDE) for length in lengths]
+    pixels = [whole_number(length, "the size of fedbus.Images", most=MAX_SIDE) for length in lengths]
     return as_size(pixels[0], pixels[-1])
 
 
@@ -221,11 +232,6 @@ def _tokenizer_file(tokenizer: object) -> Path:
     if not file.is_file():
         raise FileNotFoundError(ENOENT, strerror(ENOENT), str(tokenizer))
     return file
-
-
-if TYPE_CHECKING:
-    from torch import Tensor
-    from torch.nn import Module
 
 
 @dataclass(frozen=True)
@@ -283,15 +289,18 @@ class Model:
         """
         names = [str(number) for number in range(self.classes)] if isinstance(self.classes, int) else self.classes
         if len(names) < 2:
-            raise ExportError(
-                f"a model has at least two classes, not {len(names)}",
-                hint="return one output for each class, also if there are two"
-                if names
-                else "name them in fedbus.Model, as in classes=['cat', 'dog'], or pass the dataset: --data DATASET. "
-                "A model that estimates a quantity always needs the dataset",
-            )
+            if names:
+                hint = "return one output for each class, also if there are two"
+            else:
+                hint = (
+                    "name them in fedbus.Model, as in classes=['cat', 'dog'], or pass the dataset: --data DATASET. "
+                    "A model that estimates a quantity always needs the dataset"
+                )
+            raise ExportError(f"a model has at least two classes, not {len(names)}", hint=hint)
+        # Only the description of vectors has this field.
+        quantity = {} if self.quantity is None else {"quantity": self.quantity}
         return self.input.spec(
-            **({} if self.quantity is None else {"quantity": self.quantity}),
+            **quantity,
             architecture=type(self.module).__name__,
             classes=check_name_lengths(make_unique(names)),
             parameters_total=parameters,
@@ -328,13 +337,14 @@ def _check_arguments(module: object, described: object, loss: object) -> None:
         )
     if not isinstance(described, Images | Vectors | Text):
         raise ExportError(
-            f"the input of a fedbus.Model is described by fedbus.Images, Vectors or Text, not by {_as_text(described)}",
+            "the input of a fedbus.Model is described by fedbus.Images, Vectors or Text, "
+            f"not by {describe_value(described)}",
             hint="as in fedbus.Model(net, fedbus.Images(224), classes=10)",
         )
     if loss is not None and (isinstance(loss, type) or not callable(loss)):
         name = loss.__name__ if isinstance(loss, type) else "torch.nn.CrossEntropyLoss"
         raise ExportError(
-            f"the loss of a fedbus.Model is a function of outputs and targets, not {_as_text(loss)}",
+            f"the loss of a fedbus.Model is a function of outputs and targets, not {describe_value(loss)}",
             hint=f"as in loss={name}()",
         )
 
@@ -346,7 +356,8 @@ def _loss_of_values(
     from torch import from_numpy
 
     levels = from_numpy(standardised_levels(classes, quantity))
-    low, high = float(levels[0]), float(levels[-1])
+    low = float(levels[0])
+    high = float(levels[-1])
 
     def compute(outputs: Tensor, targets: Tensor) -> Tensor:
         # Each output is the negative squared distance of the value from its level.
@@ -359,101 +370,3 @@ def _loss_of_values(
 def _squared_error(outputs: Tensor, targets: Tensor) -> Tensor:
     """Return the mean squared error. The output for a level is its negative squared error (``QuantitySpec``)."""
     return -(outputs * targets).sum(-1).mean()
-
-
-def _whole_number(value: object, what: str, *, least: int = 1, most: int, hint: str = "") -> int:
-    """Return a count as an int. Raise ExportError unless it is a whole number from `least` to `most`."""
-    if isinstance(value, tuple) and len(value) == 1:
-        # The shape of one example, as in X.shape[1:].
-        value = value[0]
-    number = _number(value)
-    if number is None or number != int(number):
-        raise ExportError(f"{what} must be a whole number, not {_as_text(value)}", hint=hint)
-    if not least <= number <= most:
-        raise ExportError(f"{what} must be from {least:,} to {most:,}, not {int(number):,}", hint=hint)
-    return int(number)
-
-
-def _decimal_numbers(value: object, what: str) -> float | tuple[float, ...]:
-    """Return one number, or a tuple of several. Raise ExportError for anything else."""
-    single = _number(value)
-    if single is not None:
-        return single
-    numbers = tuple(number for item in _items_of(value) or () if (number := _number(item)) is not None)
-    if not numbers or len(numbers) < len(_items_of(value) or ()):
-        raise ExportError(f"{what} must be a number, or one for each channel, not {_as_text(value)}")
-    return numbers
-
-
-def class_names(value: object) -> int | tuple[str, ...]:
-    """Return the number of classes, or their names in the order of the model's outputs.
-
-    Raise ExportError if the value is neither, or if its order is unknown.
-    """
-    # An array with a single class is a list of names, and not a number.
-    if getattr(value, "ndim", 0) == 0 and _number(value) is not None:
-        return _whole_number(value, "the number of classes", least=0, most=1 << 24)
-    if isinstance(value, set | frozenset):
-        raise ExportError("the classes are a set, which has no order", hint="pass a list, such as sorted(classes)")
-    if isinstance(value, EnumMeta):
-        members: list[Enum] = list(value)
-        value = [member.value if isinstance(member.value, str) else member.name for member in members]
-    if isinstance(value, Mapping):
-        value = _in_order(value)
-    names = [_class_name(item) for item in _items_of(value) or ()]
-    if _items_of(value) is None or None in names:
-        raise ExportError(
-            f"the classes must be a number or a list of names, not {_as_text(value)}",
-            hint="as in classes=['cat', 'dog']",
-        )
-    if hasattr(value, "tolist") and len(set(names)) < len(names):
-        raise ExportError(
-            f"the classes are {len(names):,} values, of which only {len(set(names)):,} are different",
-            hint="pass each class once, as in classes=numpy.unique(labels)",
-        )
-    return tuple(name for name in names if name is not None)
-
-
-def _items_of(value: object) -> list[object] | None:
-    """Return the items of a list, an array or a column, or None for a value without items."""
-    if isinstance(value, str | bytes):
-        return None
-    items = value.tolist() if hasattr(value, "tolist") else value
-    return list(items) if isinstance(items, Iterable) else None
-
-
-def _as_text(value: object) -> str:
-    """Return a value for a message, in one short line."""
-    if isinstance(value, type):
-        return f"the class {value.__name__}"
-    return short(" ".join(repr(value).split()))
-
-
-def _number(value: object) -> int | float | None:
-    """Return a finite number of any library as a Python number, and None for anything else."""
-    if hasattr(value, "item") and not isinstance(value, int | float):
-        # Arrays with several items have no single value: numpy raises ValueError, and torch RuntimeError.
-        with suppress(ValueError, RuntimeError):
-            value = value.item()
-    is_number = isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value)
-    return value if is_number else None  # type: ignore[return-value]
-
-
-def _class_name(item: object) -> str | None:
-    """Return a class as datasets name it: 1.0 is the class 1. Return None if it is missing or no name."""
-    if isinstance(item, str | bool):
-        return str(item)
-    number = _number(item)
-    return None if number is None else str(int(number) if number == int(number) else number)
-
-
-def _in_order(names: Mapping[object, object]) -> list[object]:
-    """Return the class names of a mapping from index to name, or from name to index."""
-    for by_index in (dict(names), {index: name for name, index in names.items()}):
-        ordered = {int(str(index)): name for index, name in by_index.items() if str(index).isdecimal()}
-        if sorted(ordered) == list(range(len(names))):
-            return [ordered[index] for index in range(len(names))]
-    raise ExportError(
-        f"the classes are a dictionary without the indices 0 to {len(names) - 1}: {_as_text(names)}",
-        hint="pass a list of the names in the order of the model's outputs",
-    )

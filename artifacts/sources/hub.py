@@ -96,7 +96,8 @@ def load_pretrained(model_class: Any, source: str, *, optional: tuple[str, ...] 
     """
     with loading(source):
         model, loaded = model_class.from_pretrained(source, dtype="float32", output_loading_info=True, **options)
-    if missing := sorted(name for name in loaded["missing_keys"] if not name.startswith(optional)):
+    missing = sorted(name for name in loaded["missing_keys"] if not name.startswith(optional))
+    if missing:
         raise ExportError(f"{source!r} lacks weights: {some_of(missing)}")
     # Otherwise the key-value cache for generating text would be exported as additional outputs.
     model.config.use_cache = False
@@ -145,7 +146,9 @@ def _download_weights(source: str, progress: StageReporter) -> None:
 
     with suppress(Exception):
         files = [file.rfilename for file in HfApi().model_info(source, timeout=_TIMEOUT_S).siblings or ()]
-        for name in next(filter(None, (fnmatch.filter(files, pattern) for pattern in _WEIGHT_FILES)), []):
+        by_format = [fnmatch.filter(files, pattern) for pattern in _WEIGHT_FILES]
+        preferred = next(filter(None, by_format), [])
+        for name in preferred:
             progress(f"downloading {name} of {source}")
             hf_hub_download(source, name, tqdm_class=Bar)
 
@@ -204,6 +207,7 @@ def fetch_licence(source: str) -> str:
         facts = yaml.load(front[1], yaml.BaseLoader) if front else None
     except (yaml.YAMLError, RecursionError):
         facts = None
-    found = facts.get("license") if isinstance(facts, dict) else None
-    names = found if isinstance(found, list) else [found]
-    return ", ".join(name for name in names if name and isinstance(name, str)) or "unknown"
+    declared = facts.get("license") if isinstance(facts, dict) else None
+    entries = declared if isinstance(declared, list) else [declared]
+    names = [entry for entry in entries if isinstance(entry, str)]
+    return ", ".join(filter(None, names)) or "unknown"

@@ -13,7 +13,7 @@ from transformers import AutoConfig, AutoModelForImageClassification, PreTrained
 from transformers.core_model_loading import revert_weight_conversion
 from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING
 
-from fedbus.artifacts.building.trainable_model import head_parameters
+from fedbus.artifacts.building.trained_parameters import head_parameters
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_input import RESIZING_KEY, SIZE_HINT, class_settings, describe_resizing, image_steps
 from fedbus.artifacts.model_specs import ImageSpec
@@ -156,8 +156,8 @@ def load_base(
         raise ExportError(f"{source!r}: {error.message}", hint=error.hint) from None
     if steps.swaps_channels:
         _swap_channels(model)
-    own_size = getattr(config, "image_size", None)
-    if size is not None and own_size is not None and size != sides(own_size):
+    configured_size = getattr(config, "image_size", None)
+    if size is not None and configured_size is not None and size != sides(configured_size):
         _check_size(model.eval(), channels, size, source)
     base = ImageModel(
         model=model.eval(),
@@ -191,7 +191,9 @@ def _swapped(
     pixels = args[0] if args else options["pixel_values"]
     # Every engine has the operators Split and Concat.
     reverse = torch.cat(pixels.split(1, dim=1)[::-1], dim=1)
-    return ((reverse, *args[1:]), options) if args else (args, {**options, "pixel_values": reverse})
+    if args:
+        return (reverse, *args[1:]), options
+    return args, {**options, "pixel_values": reverse}
 
 
 def _check_size(model: PreTrainedModel, channels: int, size: tuple[int, int], source: str) -> None:
@@ -224,11 +226,12 @@ def classes_of(config: Any) -> tuple[str, ...]:
 
 def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
     """Put the outputs of a model that has exactly these classes into their order."""
-    own = {name: index for index, name in enumerate(classes_of(model.config))}
+    index_of = {name: index for index, name in enumerate(classes_of(model.config))}
     classes = make_unique(classes)
-    order = [own[name] for name in classes]
+    order = [index_of[name] for name in classes]
     layers = dict.fromkeys(model.get_submodule(name.rpartition(".")[0]) for name in head_parameters(model))
-    outputs = [layer for layer in layers if isinstance(layer, _LINEAR_LAYERS) and len(layer.weight) == len(order)]
+    linear = [layer for layer in layers if isinstance(layer, _LINEAR_LAYERS)]
+    outputs = [layer for layer in linear if len(layer.weight) == len(order)]
     for layer in outputs:
         # A distilled model has two output layers. A square layer before the last one is a hidden layer.
         if layer is outputs[-1] or layer.weight.shape[1] != len(order):
@@ -253,7 +256,8 @@ def replace_head(base: ImageModel, classes: Sequence[str], *, seed: int) -> Imag
     config._attn_implementation = "eager"
     model = type(base.model)(config)
     head = head_parameters(model)
-    model.load_state_dict({n: v for n, v in base.model.state_dict().items() if n not in head}, strict=False)
+    body = {name: values for name, values in base.model.state_dict().items() if name not in head}
+    model.load_state_dict(body, strict=False)
     generator = torch.Generator().manual_seed(seed)
     with torch.no_grad():
         for name in head:

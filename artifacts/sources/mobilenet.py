@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import count, takewhile
 from typing import Any
 
 from safetensors.torch import load_file
@@ -40,7 +39,10 @@ def _below(weights: _Tensors, name: str) -> _Tensors:
 
 def _numbered(weights: _Tensors) -> list[_Tensors]:
     """Return the tensors of the layers 0, 1, and so on."""
-    return list(takewhile(bool, (_below(weights, str(number)) for number in count())))
+    layers: list[_Tensors] = []
+    while layer := _below(weights, str(len(layers))):
+        layers.append(layer)
+    return layers
 
 
 def _convolution(weights: _Tensors, name: str, stride: int = 1) -> nn.Conv2d:
@@ -58,7 +60,8 @@ def _norm(weights: _Tensors, name: str) -> nn.BatchNorm2d:
 class _SqueezeAndExcite(nn.Module):
     def __init__(self, weights: _Tensors) -> None:
         super().__init__()
-        self.conv_reduce, self.conv_expand = _convolution(weights, "conv_reduce"), _convolution(weights, "conv_expand")
+        self.conv_reduce = _convolution(weights, "conv_reduce")
+        self.conv_expand = _convolution(weights, "conv_expand")
 
     def forward(self, maps: Tensor) -> Tensor:
         """Return the maps, each scaled by a factor that depends on the means of all."""
@@ -71,15 +74,17 @@ class _Block(nn.Sequential):
 
     def __init__(self, weights: _Tensors, stride: int, activation: Callable[[], nn.Module]) -> None:
         super().__init__()
+        # In timm's names, pw is pointwise, dw is depthwise, and pwl is the linear projection after an expansion.
         order = ("conv_pw", "conv_dw", "conv_pwl") if "conv_pwl.weight" in weights else ("conv", "conv_dw", "conv_pw")
         names = [name for name in order if f"{name}.weight" in weights]
+        excitation = _below(weights, "se")
         for number, name in enumerate(names, 1):
             self.add_module(name, _convolution(weights, name, stride if name == "conv_dw" else 1))
             self.add_module(f"bn{number}", _norm(weights, f"bn{number}"))
             # The projection at the end of a block is linear.
             if number == 1 or number < len(names):
                 self.add_module(f"act{number}", activation())
-            if name == "conv_dw" and (excitation := _below(weights, "se")):
+            if name == "conv_dw" and excitation:
                 self.add_module("se", _SqueezeAndExcite(excitation))
 
     def forward(self, input: Tensor) -> Tensor:
@@ -99,18 +104,21 @@ class MobileNetV3(nn.Module):
 
     def __init__(self, weights: _Tensors, classes: int | None = None) -> None:
         super().__init__()
-        self.conv_stem, self.bn1 = _convolution(weights, "conv_stem", 2), _norm(weights, "bn1")
+        self.conv_stem = _convolution(weights, "conv_stem", 2)
+        self.bn1 = _norm(weights, "bn1")
         self.blocks = nn.Sequential()
         for stage, (stride, activation) in zip(_numbered(_below(weights, "blocks")), _STAGES, strict=True):
-            blocks = (_Block(block, 1 if later else stride, activation) for later, block in enumerate(_numbered(stage)))
+            first, *others = _numbered(stage)
+            blocks = [_Block(first, stride, activation), *(_Block(block, 1, activation) for block in others)]
             self.blocks.append(nn.Sequential(*blocks))
         self.conv_head = _convolution(weights, "conv_head")
-        known, width = weights["classifier.weight"].shape
+        pretrained_classes, width = weights["classifier.weight"].shape
         self.norm: nn.Module = nn.Identity()
-        self.classifier = nn.Linear(width, known)
+        self.classifier = nn.Linear(width, pretrained_classes)
         self.load_state_dict(weights)
         if classes is not None:
-            self.norm, self.classifier = nn.LayerNorm(width), nn.Linear(width, classes, bias=False)
+            self.norm = nn.LayerNorm(width)
+            self.classifier = nn.Linear(width, classes, bias=False)
             nn.init.constant_(self.norm.weight, FEATURE_LENGTH * width**-0.5)
             nn.init.zeros_(self.classifier.weight)
 

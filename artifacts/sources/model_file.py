@@ -113,7 +113,7 @@ def _as_model(value: object, source: str, examples: ExampleFormat | None) -> Mod
 
 
 def _required_parameters(function: Callable[..., object]) -> list[str]:
-    """Return the names of the parameters that a function needs. Some functions do not tell."""
+    """Return the names of the parameters that a function needs, or none if it has no readable signature."""
     with suppress(ValueError, TypeError):
         return [
             parameter.name
@@ -125,10 +125,10 @@ def _required_parameters(function: Callable[..., object]) -> list[str]:
 
 def _candidates_text(program: ModuleType) -> str:
     """Return the names in a program that may stand for a model, for a message."""
-    names = [
-        name
-        for name, value in vars(program).items()
-        if isinstance(value, Model | torch.nn.Module)
-        or (callable(value) and getattr(value, "__module__", None) == program.__name__ and not name.startswith("_"))
-    ]
+    names = []
+    for name, value in vars(program).items():
+        is_model = isinstance(value, Model | torch.nn.Module)
+        is_defined_here = callable(value) and getattr(value, "__module__", None) == program.__name__
+        if is_model or (is_defined_here and not name.startswith("_")):
+            names.append(name)
     return f"; it has {some_of(names)}" if names else ""

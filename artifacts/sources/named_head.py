@@ -31,9 +31,13 @@ def are_codes(texts: Sequence[str]) -> bool:
 
 
 def _words_in(text: str) -> list[str]:
-    # One character is a word in Chinese, and so is an emoji.
     parts = re.findall(r"(?:[a-z]|[^\x00-\x7f])+", text.casefold())
-    return [part for part in parts if len(part) > 1 or not part.isascii()]
+    return list(filter(_is_word, parts))
+
+
+def _is_word(letters: str) -> bool:
+    # One character is a word in Chinese, and so is an emoji.
+    return len(letters) > 1 or not letters.isascii()
 
 
 def head_from_names(features: torch.Tensor) -> dict[str, torch.Tensor] | None:

@@ -27,7 +27,8 @@ def make_plain(module: nn.Module, described: Images | Vectors | Text) -> nn.Modu
             hint="pass the module itself, as it is before torch.jit.script or torch.jit.trace",
         )
     tensors = [*module.named_parameters(), *module.named_buffers()]
-    if without_values := [name for name, value in tensors if value.is_meta]:
+    without_values = [name for name, value in tensors if value.is_meta]
+    if without_values:
         raise ExportError(
             f"{without_values[0]} is on the device meta, so it has no values",
             hint="create the module without torch.device('meta'), or load its weights with assign=True",

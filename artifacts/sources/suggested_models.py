@@ -10,8 +10,8 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.label_scale import quantity_of
 from fedbus.artifacts.manifest import LAYERS_KEY, STEP, SUGGESTED_KEY
-from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
 from fedbus.artifacts.sources.table_network import TableFeatures, TableNetwork, number_positions
@@ -36,6 +36,12 @@ TABLE_DECAY = 0.3
 """Weight decay for a table. Without it, a site that takes hundreds of steps in a round fits the noise in its rows."""
 BUCKETS = 8192
 """Number of different hashes of token sequences. Half as many are hardly worse, twice as many not better."""
+_HASH_BASE = 271
+"""Base in which the tokens of a sequence are read as the digits of one number. It is a prime above all bytes."""
+_HASH_FACTOR = 40503
+"""Factor of Fibonacci hashing for 16 bits, which puts adjacent numbers into distant buckets."""
+_POOLED_SIDE = 8
+"""Most positions along an axis that the second convolution gets. Pooling halves a longer axis."""
 
 
 @dataclass(frozen=True)
@@ -77,20 +83,28 @@ class ConvolutionalNetwork(nn.Sequential):
         kernel = _kernel(strides[0]), _kernel(strides[1])
         padding = kernel[0] // 2, kernel[1] // 2
         first = [nn.Conv2d(channels, 32, kernel, strides, padding), nn.GroupNorm(4, 32), nn.ReLU()]
-        height, width = math.ceil(height / strides[0]), math.ceil(width / strides[1])
-        if max(height, width) > 8:
-            factors = 1 + (height > 8), 1 + (width > 8)
+        height = math.ceil(height / strides[0])
+        width = math.ceil(width / strides[1])
+        if max(height, width) > _POOLED_SIDE:
+            factors = _pooling(height), _pooling(width)
             first.append(nn.MaxPool2d(factors))
-            height, width = height // factors[0], width // factors[1]
+            height = height // factors[0]
+            width = width // factors[1]
         second = [nn.Conv2d(32, 64, 3, padding=1), nn.GroupNorm(4, 64), nn.ReLU()]
         super().__init__(*first, *second, nn.Flatten(), nn.Linear(64 * height * width, classes))
 
 
+def _pooling(side: int) -> int:
+    return 2 if side > _POOLED_SIDE else 1
+
+
 def _stride(side: int) -> int:
+    """Return 1, or the smallest even stride that leaves at most 16 positions."""
     return 1 if side <= 16 else 2 * math.ceil(side / 32)
 
 
 def _kernel(stride: int) -> int:
+    """Return an odd size of the kernel with which adjacent windows overlap."""
     return 3 if stride == 1 else max(5, stride + 1)
 
 
@@ -103,19 +117,21 @@ class TokenSequences(nn.Module):
 
     def __init__(self, vocabulary: int, length: int, classes: int) -> None:
         super().__init__()
-        self.weights, self.bias = nn.Embedding(BUCKETS, classes), nn.Parameter(torch.zeros(classes))
+        self.weights = nn.Embedding(BUCKETS, classes)
+        self.bias = nn.Parameter(torch.zeros(classes))
         nn.init.zeros_(self.weights.weight)
-        self._vocabulary, self._length = vocabulary, length
+        self._vocabulary = vocabulary
+        self._length = length
 
     def forward(self, tokens: torch.Tensor) -> torch.Tensor:
         """Return the logits."""
         count = tokens.shape[1] - self._length + 1
         hashes = tokens[:, :count]
         for offset in range(1, self._length):
-            hashes = hashes * 271 + tokens[:, offset : offset + count]
+            hashes = hashes * _HASH_BASE + tokens[:, offset : offset + count]
         # Texts are padded at their end, so a sequence is complete if its last token is part of the text.
         is_complete = (tokens[:, self._length - 1 :] < self._vocabulary).float()
-        total = (self.weights(hashes * 40503 % BUCKETS) * is_complete.unsqueeze(-1)).sum(1)
+        total = (self.weights(hashes * _HASH_FACTOR % BUCKETS) * is_complete.unsqueeze(-1)).sum(1)
         logits: torch.Tensor = total / is_complete.sum(1, keepdim=True).clamp(min=1).sqrt() + self.bias
         return logits
 
@@ -133,7 +149,8 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0, for_code: bool = F
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(seed)
         if dataset.image is not None:
-            size, channels = dataset.image.size, dataset.image.channels
+            size = dataset.image.size
+            channels = dataset.image.channels
             model = Suggestion(
                 ConvolutionalNetwork(size, channels, len(dataset.classes)),
                 Images(size, channels),
@@ -174,7 +191,8 @@ def _table_model(dataset: DatasetManifest, table: TableSchema, outputs: int) -> 
 def _rate_for_vectors(dataset: DatasetManifest) -> float:
     """Return the learning rate of a perceptron. Categories do not count as numbers, because most of them are 0."""
     columns = dataset.table.columns if dataset.table else ()
-    numbers = (dataset.values or 0) - width_of([column for column in columns if isinstance(column, CategoryColumn)])
+    categories = [column for column in columns if isinstance(column, CategoryColumn)]
+    numbers = (dataset.values or 0) - width_of(categories)
     return 0.05 if numbers <= MANY_NUMBERS else RATE_FOR_MANY_NUMBERS
 
 

@@ -1,6 +1,7 @@
 """Run a user's Python file as Python itself would, without its main block.
 
-`program_error` turns an exception of the file into an error with the line that caused it.
+`fedbus artifacts build --model FILE.py:function` takes its model from such a file. `program_error` turns an exception
+of the file into an error with the line that caused it.
 """
 
 from __future__ import annotations
@@ -72,19 +73,25 @@ def run_program(path: Path) -> Iterator[ModuleType]:
     _forget_latest()
     path = path.absolute()
     package = _outermost_package(path)
-    folders, modules, main, arguments = list(sys.path), set(sys.modules), sys.modules["__main__"], sys.argv
-    own = dict.fromkeys(map(str, (path.parent, (package or path).parent, Path.cwd())))
-    _latest.folders = [folder for folder in own if folder not in folders]
+    earlier_folders = list(sys.path)
+    earlier_modules = set(sys.modules)
+    main = sys.modules["__main__"]
+    arguments = sys.argv
+    outermost = package or path
+    needed_folders = dict.fromkeys(map(str, (path.parent, outermost.parent, Path.cwd())))
+    _latest.folders = [folder for folder in needed_folders if folder not in earlier_folders]
     sys.path[:0] = _latest.folders
     sys.meta_path.insert(0, _standard_modules)
     sys.argv = [str(path)]
     try:
         yield _load(path, package)
     finally:
-        sys.argv, sys.modules["__main__"] = arguments, main
+        sys.argv = arguments
+        sys.modules["__main__"] = main
         # The program may have added folders too.
-        _latest.folders = [folder for folder in sys.path if folder not in folders]
-        _latest.modules = [name for name in sys.modules if name not in modules and _is_own(sys.modules[name])]
+        _latest.folders = [folder for folder in sys.path if folder not in earlier_folders]
+        imported = [name for name in sys.modules if name not in earlier_modules]
+        _latest.modules = [name for name in imported if _is_own(sys.modules[name])]
 
 
 def _load(path: Path, package: Path | None) -> ModuleType:
@@ -125,17 +132,15 @@ def _forget_latest() -> None:
     sys.path[:] = [folder for folder in sys.path if folder not in _latest.folders]
     if _standard_modules in sys.meta_path:
         sys.meta_path.remove(_standard_modules)
-    _latest.folders, _latest.modules = [], []
+    _latest.folders = []
+    _latest.modules = []
 
 
 def _is_own(module: ModuleType) -> bool:
     """Return whether a module comes from the folders of the latest program."""
     places = [getattr(module, "__file__", None), *getattr(module, "__path__", ())]
-    return any(
-        is_user_code(place) and any(Path(place).is_relative_to(folder) for folder in _latest.folders)
-        for place in places
-        if isinstance(place, str)
-    )
+    paths = [place for place in places if isinstance(place, str)]
+    return any(Path(path).is_relative_to(folder) for path in filter(is_user_code, paths) for folder in _latest.folders)
 
 
 def program_error(source: str, file: Path, error: BaseException) -> FedbusError:
@@ -156,7 +161,8 @@ def program_error(source: str, file: Path, error: BaseException) -> FedbusError:
 def _hint(message: str, file: Path, error: BaseException) -> str:
     if isinstance(error, ImportError) and error.name:
         name = error.name.partition(".")[0]
-        if (hidden := file.parent / f"{name}.py").exists() and name in sys.modules:
+        hidden = file.parent / f"{name}.py"
+        if hidden.exists() and name in sys.modules:
             return f"rename {hidden.name}: Python has another module of this name"
         if isinstance(error, ModuleNotFoundError):
             return f"install the package that contains {name} beside fedbus, or copy {name}.py beside {file.name}"

@@ -40,9 +40,9 @@ def open_device(name: str) -> torch.device:
             f"torch {torch.__version__} was built without CUDA",
             hint="install a build with CUDA, as pytorch.org/get-started describes, or omit --device",
         )
-    if kind == "cuda" and int(number or 0) >= (count := torch.cuda.device_count()):
+    if kind == "cuda" and int(number or 0) >= torch.cuda.device_count():
         raise DeviceError(
-            f"torch finds {count} GPUs with CUDA, so there is no {name}",
+            f"torch finds {torch.cuda.device_count()} GPUs with CUDA, so there is no {name}",
             hint="they are numbered from 0; check nvidia-smi and CUDA_VISIBLE_DEVICES, or omit --device",
         )
     try:

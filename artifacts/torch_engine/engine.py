@@ -1,4 +1,8 @@
-"""Train many users in one call of torch. Their parameters and optimizers stay on the device between steps."""
+"""Train many simulated users in one call of torch. Their parameters and optimizers stay on the device between steps.
+
+The engine runs the same ONNX graphs as real clients do. Their roles, or keys in the manifest, are "prefix" for the
+frozen backbone, "predict" for the trained part, and "step" for one training step. `vmap` maps the step over the users.
+"""
 
 from __future__ import annotations
 
@@ -46,45 +50,52 @@ class TorchEngine:
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], device: torch.device) -> None:
         assert manifest.step is not None, "the files of this engine come with their description"
-        self._manifest, self._spec, self._device = manifest, manifest.step, device
+        self._manifest = manifest
+        self._spec = manifest.step
+        self._device = device
         outputs = {
             "prefix": [names.FEATURES],
             "predict": [names.OUTPUTS],
-            "step": [names.LOSS, names.NEW_PARAMETERS, *([names.NEW_STATE] if self._spec.state else [])],
+            "step": [names.LOSS, names.NEW_PARAMETERS],
         }
+        if self._spec.state:
+            outputs["step"].append(names.NEW_STATE)
         with beside_weights(files) as paths, computing(device):
             weights = DeviceWeights(device, str(Path(paths["step"]).parent))
-            self._graphs = {
-                role: Graph(onnx.load(paths[role], load_external_data=False).graph, wanted, weights)
-                for role, wanted in outputs.items()
-                if role in paths
-            }
+            self._graphs: dict[str, Graph] = {}
+            for role, wanted in outputs.items():
+                if role in paths:
+                    model = onnx.load(paths[role], load_external_data=False)
+                    self._graphs[role] = Graph(model.graph, wanted, weights)
         self._bytes = bytes_per_call(device)
         examples = max(1, self._bytes // manifest.memory.forward_per_image)
         self._most = {"prefix": examples, "predict": examples, "step": MOST_USERS}
         """The most examples or users in a call of each graph. They are halved when the memory runs out."""
         self._shared: dict[str, Tensor] = {}
         """The inputs of the step that are the same for all users."""
-        self._own: dict[str, Tensor] = {}
+        self._per_user: dict[str, Tensor] = {}
         """The parameters and the optimizer's state of all users, each [users, ...]."""
         self._steps = np.zeros(0, np.float32)
 
     def most_users(self, batch: int) -> int:
         """Return how many users fit into the device's memory, with batches of this size. At least 1."""
-        vector = 4 * self._manifest.trainable_count
-        each = self._manifest.memory.step_per_image * batch + vector * 4 * (1 + self._spec.state)
-        return max(1, min(self._most["step"], self._bytes // each, _HOST_BYTES // vector))
+        vector_bytes = 4 * self._manifest.trainable_count
+        # A step has several copies of the parameters and of the optimizer's state at once. Four is an estimate.
+        vectors = 4 * (1 + self._spec.state)
+        user_bytes = self._manifest.memory.step_per_image * batch + vectors * vector_bytes
+        return max(1, min(self._most["step"], self._bytes // user_bytes, _HOST_BYTES // vector_bytes))
 
     def begin(self, base: Floats, learning_rate: float | None, users: int) -> None:
         """Start tasks for a number of users, all with the same parameters float32 [trainable_count]."""
         check_batch(base[None], (self._manifest.trainable_count,))
-        self._own, self._steps = {}, np.zeros(users, np.float32)
+        self._per_user = {}
+        self._steps = np.zeros(users, np.float32)
         with computing(self._device):
-            start = self._sent(base.copy())
+            start = self._to_device(base.copy())
             self._shared = {names.ANCHOR: start, names.RATE: start.new_full((), rate_of_task(learning_rate))}
-            self._own[names.PARAMETERS] = start.repeat(users, 1)
+            self._per_user[names.PARAMETERS] = start.repeat(users, 1)
             if self._spec.state:
-                self._own[names.STATE] = start.new_zeros(users, self._spec.state, len(base))
+                self._per_user[names.STATE] = start.new_zeros(users, self._spec.state, len(base))
 
     def features(self, inputs: Floats) -> Floats:
         """Return the activations of the frozen backbone for model inputs, or the inputs if there is none."""
@@ -104,10 +115,11 @@ class TorchEngine:
         Users whose batches have the same size share a call. Padding would change the statistics of batch norms.
         """
         alike: dict[int, list[int]] = defaultdict(list)
-        for place, (batch, own) in enumerate(zip(features, labels, strict=True)):
+        for place, (batch, batch_labels) in enumerate(zip(features, labels, strict=True)):
             check_batch(batch, self._spec.features)
-            if own.dtype != np.int64 or own.shape != (expected := (len(batch), *self._spec.outputs[:-1])):
-                raise EngineError(f"labels are {own.dtype} {own.shape}, expected int64 {expected}")
+            expected = (len(batch), *self._spec.outputs[:-1])
+            if batch_labels.dtype != np.int64 or batch_labels.shape != expected:
+                raise EngineError(f"labels are {batch_labels.dtype} {batch_labels.shape}, expected int64 {expected}")
             alike[len(batch)].append(place)
         losses = []
         for places in alike.values():
@@ -119,39 +131,49 @@ class TorchEngine:
 
     def parameters(self) -> Floats:
         """Return a copy of the parameters of all users, float32 [users, trainable_count]."""
-        return _copy_to_host(self._own[names.PARAMETERS])
+        return _copy_to_host(self._per_user[names.PARAMETERS])
 
     def set_parameters(self, parameters: Floats) -> None:
         """Replace the parameters of all users by a copy of these, float32 [users, trainable_count]."""
-        self._own[names.PARAMETERS].copy_(_tensor(parameters))
+        self._per_user[names.PARAMETERS].copy_(_tensor(parameters))
 
     def _advance(self, users: NDArray[np.int64], features: Floats, labels: NDArray[np.int64]) -> Tensor:
         """Take a step, and return the losses on the device. If the memory runs out, no user has changed."""
-        classes, smoothing = self._spec.outputs[-1], self._manifest.label_smoothing
+        classes = self._spec.outputs[-1]
+        smoothing = self._manifest.label_smoothing
         check_classes(labels, classes)
-        given = {names.FEATURES: self._sent(features)}
+        inputs = {names.FEATURES: self._to_device(features)}
         # The targets of a language model are thousands of times as large as its labels, so the device makes them.
-        targets = given[names.FEATURES].new_full((*labels.shape, classes), smoothing / classes)
-        given[names.TARGETS] = targets.scatter_(-1, self._sent(labels[..., None]), 1 - smoothing + smoothing / classes)
+        targets = inputs[names.FEATURES].new_full((*labels.shape, classes), smoothing / classes)
+        inputs[names.TARGETS] = targets.scatter_(
+            -1, self._to_device(labels[..., None]), 1 - smoothing + smoothing / classes
+        )
         if self._spec.state:
-            given[names.STEP] = self._sent(self._steps[users] + 1)
-        rows = None if np.array_equal(users, np.arange(len(self._steps))) else self._sent(users)
-        given |= {name: values if rows is None else values.index_select(0, rows) for name, values in self._own.items()}
-        results: list[Tensor] = torch.func.vmap(lambda own: self._graphs["step"](own | self._shared))(given)
-        for name, new in zip(self._own, results[1:], strict=True):
-            self._own[name] = new if rows is None else self._own[name].index_copy_(0, rows, new)
+            inputs[names.STEP] = self._to_device(self._steps[users] + 1)
+        # If all users take part, their tensors need not be copied.
+        is_everyone = np.array_equal(users, np.arange(len(self._steps)))
+        rows = None if is_everyone else self._to_device(users)
+        for name, values in self._per_user.items():
+            inputs[name] = values if rows is None else values.index_select(0, rows)
+        step_of_all = torch.func.vmap(lambda of_user: self._graphs["step"](of_user | self._shared))
+        results: list[Tensor] = step_of_all(inputs)
+        for name, new in zip(self._per_user, results[1:], strict=True):
+            self._per_user[name] = new if rows is None else self._per_user[name].index_copy_(0, rows, new)
         self._steps[users] += 1
         return results[0]
 
     def _forward(self, role: str, name: str, examples: Floats, others: Mapping[str, Tensor]) -> Floats:
+        """Run a graph without training. It takes the examples as its input `name`, and the `others` as they are."""
+
         def run(part: Floats) -> Floats:
-            return _copy_to_host(self._graphs[role]({name: self._sent(part), **others})[0])
+            return _copy_to_host(self._graphs[role]({name: self._to_device(part), **others})[0])
 
         return np.concatenate(self._in_parts(role, run, examples))
 
     def _in_parts(self, role: str, run: Callable[..., T], *arrays: NDArray[Any]) -> list[T]:
         """Call a function with as many rows of the arrays at a time as fit into the memory, and return the results."""
-        results, start = [], 0
+        results = []
+        start = 0
         while count := min(self._most[role], len(arrays[0]) - start):
             try:
                 with computing(self._device):
@@ -165,7 +187,7 @@ class TorchEngine:
                 log.warning("the memory of %s ran out, so %s per call are now %d", self._device, unit, count // 2)
         return results
 
-    def _sent(self, values: NDArray[Any]) -> Tensor:
+    def _to_device(self, values: NDArray[Any]) -> Tensor:
         return _tensor(values).to(self._device)
 
 

@@ -2,6 +2,7 @@
 
 Shapes and other small constants stay on the CPU. The first call with inputs of some shapes computes all that follows
 from shapes and constants. Later calls only start the remaining operators, whose constants are on the device by then.
+The list of these operators is the plan for those shapes. `fixed` has the values that do not depend on the examples.
 """
 
 from __future__ import annotations
@@ -35,7 +36,8 @@ class DeviceWeights:
     """The frozen tensors of a model on a device. Graphs that contain the same tensor share it."""
 
     def __init__(self, device: torch.device, folder: str) -> None:
-        self.device, self._folder = device, folder
+        self.device = device
+        self._folder = folder
         self._loaded: dict[tuple[Any, ...], Tensor] = {}
 
     def load(self, stored: TensorProto) -> Tensor:
@@ -89,17 +91,24 @@ class Graph:
     def __init__(self, graph: GraphProto, outputs: Sequence[str], weights: DeviceWeights) -> None:
         if unknown := sorted(set(_unknown_operators(graph))):
             raise _operator_error(", ".join(unknown))
-        self._outputs, self._weights = outputs, weights
-        known = {tensor.name: weights.load(tensor) for tensor in graph.initializer}
+        self._outputs = outputs
+        self._weights = weights
+        fixed = {tensor.name: weights.load(tensor) for tensor in graph.initializer}
         nodes = needed_nodes([_read(node, weights) for node in graph.node], outputs)
-        self._nodes = [node for node in nodes if not self._fold(node, known)]
-        self._last_use = {name: node for node in self._nodes for name in node.input if name and name not in outputs}
-        self._known = {name: value for name, value in known.items() if name in self._last_use}
+        self._nodes = [node for node in nodes if not self._fold(node, fixed)]
+        # The last node that reads each value, after which the value can be freed.
+        self._last_use: dict[str, _Operator] = {}
+        for node in self._nodes:
+            for name in filter(None, node.input):
+                if name not in outputs:
+                    self._last_use[name] = node
+        self._fixed = {name: value for name, value in fixed.items() if name in self._last_use}
         self._plans: dict[tuple[torch.Size, ...], list[_BoundOperator]] = {}
 
     def __call__(self, inputs: Mapping[str, Tensor]) -> list[Tensor]:
         """Return the outputs. The inputs are on the device, and have the same order in each call."""
-        values, shapes = dict(inputs), tuple(value.shape for value in inputs.values())
+        values = dict(inputs)
+        shapes = tuple(value.shape for value in inputs.values())
         if shapes in self._plans:
             for call in self._plans[shapes]:
                 call.run(values)
@@ -111,30 +120,38 @@ class Graph:
 
     def _run_first(self, values: dict[str, Tensor]) -> list[_BoundOperator]:
         """Add the outputs to the values, and return the calls that compute them for other inputs of these shapes."""
-        known, plan = dict(self._known), list[_BoundOperator]()
+        fixed = dict(self._fixed)
+        plan: list[_BoundOperator] = []
         for node in self._nodes:
             if node.kind == "Shape" and node.input[0] in values:
-                known[node.output[0]] = node.function(values[node.input[0]])
+                fixed[node.output[0]] = node.function(values[node.input[0]])
             # An expanded number takes no memory, but its copy on the device would, for each batch size.
-            elif _expands_floats(node, known) or not self._fold(node, known):
-                plan.append(self._bind(node, known, on_device=True))
+            elif _expands_floats(node, fixed) or not self._fold(node, fixed):
+                plan.append(self._bind(node, fixed, on_device=True))
                 plan[-1].run(values)
             for name in node.input:
-                if self._last_use.get(name) is node and values.pop(name, None) is not None and plan:
-                    plan[-1].finished.append(name)
+                if self._last_use.get(name) is node and name in values:
+                    del values[name]
+                    if plan:
+                        plan[-1].finished.append(name)
         return plan
 
-    def _fold(self, node: _Operator, known: dict[str, Tensor]) -> bool:
-        """Add the results of an operator to the known values if all its inputs are known, and return whether so."""
-        given = [name for name in node.input if name]
-        if any(name not in known for name in given):
+    def _fold(self, node: _Operator, fixed: dict[str, Tensor]) -> bool:
+        """Compute an operator now if all its inputs are fixed, and add its results to them. Return whether it did."""
+        inputs = [name for name in node.input if name]
+        if any(name not in fixed for name in inputs):
             return False
-        self._bind(node, known, on_device=not all(known[name].is_cpu for name in given)).run(known)
+        on_device = not all(fixed[name].is_cpu for name in inputs)
+        self._bind(node, fixed, on_device=on_device).run(fixed)
         return True
 
-    def _bind(self, node: _Operator, known: Mapping[str, Tensor], *, on_device: bool) -> _BoundOperator:
-        constants: list[Any] = [known.get(name) for name in node.input]
-        variables = {position: name for position, name in enumerate(node.input) if name and name not in known}
+    def _bind(self, node: _Operator, fixed: Mapping[str, Tensor], *, on_device: bool) -> _BoundOperator:
+        """Fill in an operator's fixed arguments: as Python lists if they are shapes or axes, or else as tensors."""
+        constants: list[Any] = [fixed.get(name) for name in node.input]
+        variables = {}
+        for position, name in enumerate(node.input):
+            if name and name not in fixed:
+                variables[position] = name
         plain = PLAIN_INPUTS.get(node.kind, ())
         if variables.keys() & plain:
             raise _operator_error(f"{node.kind} with sizes that depend on the examples")
@@ -146,8 +163,8 @@ class Graph:
         return _BoundOperator(node, constants, variables, [])
 
 
-def _expands_floats(node: _Operator, known: Mapping[str, Tensor]) -> bool:
-    return node.kind == "Expand" and node.input[0] in known and known[node.input[0]].is_floating_point()
+def _expands_floats(node: _Operator, fixed: Mapping[str, Tensor]) -> bool:
+    return node.kind == "Expand" and node.input[0] in fixed and fixed[node.input[0]].is_floating_point()
 
 
 def _operator_error(operators: str) -> OperatorUnknownError:
@@ -164,8 +181,10 @@ def _settings(node: NodeProto) -> dict[str, Any]:
 
 
 def _unknown_operators(graph: GraphProto) -> Iterator[str]:
+    """Yield a description of each operator, or use of one, that this engine cannot compute."""
     for node in graph.node:
-        kind, settings = node.op_type, _settings(node)
+        kind = node.op_type
+        settings = _settings(node)
         if kind == "Scan":
             yield from _unknown_operators(settings["body"])
         elif node.domain or kind not in (*OPERATORS, "Constant"):
@@ -174,12 +193,16 @@ def _unknown_operators(graph: GraphProto) -> Iterator[str]:
             yield "MaxPool with indices"
         elif settings.get("reduction", "none") not in ("none", "add"):
             yield f"{kind} with the reduction {settings['reduction']}"
-        elif kind != "Constant" and inspect.isfunction(function := getattr(OPERATORS[kind], "func", OPERATORS[kind])):
-            taken = inspect.signature(function).parameters
-            yield from (f"{kind} with {name}" for name in settings if name not in taken)
+        elif kind != "Constant":
+            # Look inside a `partial`. The built-in functions of torch have no signature to check.
+            function = getattr(OPERATORS[kind], "func", OPERATORS[kind])
+            if inspect.isfunction(function):
+                taken = inspect.signature(function).parameters
+                yield from (f"{kind} with {name}" for name in settings if name not in taken)
 
 
 def _read(node: NodeProto, weights: DeviceWeights) -> _Operator:
+    """Convert a node of ONNX into a function of torch that already has the node's attributes."""
     settings: dict[str, Any] = {
         name: weights.load(value) if isinstance(value, TensorProto) else value
         for name, value in _settings(node).items()
@@ -187,14 +210,17 @@ def _read(node: NodeProto, weights: DeviceWeights) -> _Operator:
     inputs = tuple(node.input)
     if node.op_type == "Constant":
         ((name, value),) = settings.items()
-        numbers = None if name == "value" else np.array(value, np.float32 if "float" in name else np.int64)
-        return _Operator(
-            "Constant", lambda: value if numbers is None else torch.from_numpy(numbers), (), (*node.output,)
-        )
+        if name != "value":
+            # Attributes such as value_float and value_ints have plain numbers instead of a tensor.
+            value = torch.from_numpy(np.array(value, np.float32 if "float" in name else np.int64))
+        return _Operator("Constant", lambda: value, (), tuple(node.output))
     if node.op_type == "Scan":
         body = settings.pop("body")
-        own = {value.name for value in (*body.input, *body.initializer)} | {n for i in body.node for n in i.output}
-        outer = sorted({name for inner in body.node for name in inner.input if name} - own)
+        # The body may read values of the graph around it. They become further inputs of the operator.
+        defined = {value.name for value in (*body.input, *body.initializer)}
+        defined |= {name for inner in body.node for name in inner.output}
+        used = {name for inner in body.node for name in filter(None, inner.input)}
+        outer = sorted(used - defined)
         step = Graph(body, [value.name for value in body.output], weights)
         function = partial(_scan, step, [*outer, *(value.name for value in body.input)], len(outer), **settings)
         return _Operator("Scan", function, (*outer, *inputs), tuple(node.output))
@@ -209,10 +235,14 @@ def _scan(
 
     The inputs are the ``shared`` values of the outer graph, the states, and the sequences. ``names`` has their names.
     """
-    weights, states, sequences = inputs[:shared], inputs[shared:-num_scan_inputs], inputs[-num_scan_inputs:]
-    direction, collected = -1 if scan_input_directions[0] else 1, []
-    for given in list(zip(*(sequence.unbind(1) for sequence in sequences), strict=True))[::direction]:
-        results = body(dict(zip(names, (*weights, *states, *given), strict=True)))
+    weights = inputs[:shared]
+    states = inputs[shared:-num_scan_inputs]
+    sequences = inputs[-num_scan_inputs:]
+    direction = -1 if scan_input_directions[0] else 1
+    collected = []
+    time_steps = list(zip(*(sequence.unbind(1) for sequence in sequences), strict=True))
+    for elements in time_steps[::direction]:
+        results = body(dict(zip(names, (*weights, *states, *elements), strict=True)))
         states = tuple(results[: len(states)])
         collected.append(results[len(states) :])
     return *states, *(torch.stack(parts, 1) for parts in zip(*collected[::direction], strict=True))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial, reduce
-from math import prod
+from math import ceil, prod
 from typing import Any
 
 import numpy as np
@@ -70,17 +70,45 @@ def _gemm(
     return product if c is None else torch.add(product, c, alpha=beta)
 
 
+def _clip(x: Tensor, low: Tensor | None = None, high: Tensor | None = None) -> Tensor:
+    return x if low is None and high is None else x.clamp(low, high)
+
+
+def _reshape(x: Tensor, shape: Ints, *, allowzero: int = 0) -> Tensor:
+    if not allowzero:
+        # A 0 keeps the size of the input's axis.
+        shape = [x.shape[axis] if extent == 0 else extent for axis, extent in enumerate(shape)]
+    return x.reshape(shape)
+
+
+def _split(x: Tensor, sizes: Ints | None = None, *, axis: int = 0, num_outputs: int = 1) -> Any:
+    if sizes:
+        return x.split(sizes, axis)
+    return x.split(ceil(x.shape[axis] / num_outputs), axis)
+
+
 def _slice(x: Tensor, starts: Ints, ends: Ints, axes: Ints | None = None, steps: Ints | None = None) -> Tensor:
-    for axis, start, end, step in zip(axes or range(len(starts)), starts, ends, steps or [1] * len(ends), strict=True):
+    axes = axes or range(len(starts))
+    steps = steps or [1] * len(ends)
+    for axis, start, end, step in zip(axes, starts, ends, steps, strict=True):
         if step < 0:
-            x, start, end, step = x.flip(axis), -1 - start, -1 - end, -step
-        x = x[(*[slice(None)] * (axis % x.ndim), slice(*slice(start, end, step).indices(x.shape[axis])))]
+            # torch has no negative steps, so mirror both the axis and the range.
+            x = x.flip(axis)
+            start = -1 - start
+            end = -1 - end
+            step = -step
+        earlier_axes = [slice(None)] * (axis % x.ndim)
+        within_bounds = slice(start, end, step).indices(x.shape[axis])
+        x = x[(*earlier_axes, slice(*within_bounds))]
     return x
 
 
 def _unsqueeze(x: Tensor, axes: Ints | int) -> Tensor:
     listed = np.ravel(axes)
-    return reduce(torch.unsqueeze, sorted((listed % (x.ndim + len(listed))).tolist()), x)
+    new_rank = x.ndim + len(listed)
+    for axis in sorted((listed % new_rank).tolist()):
+        x = x.unsqueeze(axis)
+    return x
 
 
 def _gather(x: Tensor, indices: Tensor, *, axis: int = 0) -> Tensor:
@@ -105,12 +133,15 @@ def _scatter_nd(x: Tensor, indices: Tensor, updates: Tensor, *, reduction: str =
 
 
 def _scatter(x: Tensor, indices: Tensor, updates: Tensor, *, axis: int = 0, reduction: str = "none") -> Tensor:
-    return (torch.scatter_add if reduction == "add" else torch.scatter)(x, axis, indices % x.shape[axis], updates)
+    scatter = torch.scatter_add if reduction == "add" else torch.scatter
+    return scatter(x, axis, indices % x.shape[axis], updates)
 
 
 def _pad(x: Tensor, pads: Ints, value: Any = None, axes: Ints | None = None, *, mode: str = "constant") -> Tensor:
     listed = [axis % x.ndim for axis in axes or range(x.ndim)]
-    widths = {axis: pads[at :: len(listed)] for at, axis in enumerate(listed) if any(pads[at :: len(listed)])}
+    # ONNX lists the widths before all axes, and then those after them.
+    pairs = zip(pads[: len(listed)], pads[len(listed) :], strict=True)
+    widths = {axis: pair for axis, pair in zip(listed, pairs, strict=True) if any(pair)}
     if not widths:
         return x
     # torch takes the last axis first. Its other modes pad all axes but the first two.
@@ -179,11 +210,15 @@ def _layer_norm(x: Tensor, scale: Tensor, bias: Tensor | None = None, *, axis: i
 
 def _quantize(x: Tensor, scale: Tensor, zero: Tensor, *, axis: int = 1) -> Tensor:
     limits = torch.iinfo(zero.dtype)
-    return ((x / _along(scale, x, axis)).round() + _along(zero, x, axis)).clamp(limits.min, limits.max).to(zero.dtype)
+    levels = (x / _along(scale, x, axis)).round() + _along(zero, x, axis)
+    return levels.clamp(limits.min, limits.max).to(zero.dtype)
 
 
 def _dequantize(x: Tensor, scale: Tensor, zero: Tensor | None = None, *, axis: int = 1) -> Tensor:
-    return (x.float() if zero is None else x.float() - _along(zero, x, axis)) * _along(scale, x, axis)
+    levels = x.float()
+    if zero is not None:
+        levels = levels - _along(zero, x, axis)
+    return levels * _along(scale, x, axis)
 
 
 _TORCH_NAMESAKES = "Abs Add Asinh Atan Ceil Cos Erf Exp Floor Greater IsNaN Less Log MatMul Mul Neg Reciprocal Relu"
@@ -199,7 +234,7 @@ OPERATORS: dict[str, Callable[..., Any]] = {
     "BatchNormalization": _batch_norm,
     "Cast": _cast,
     "CastLike": lambda x, other: x.to(other.dtype),
-    "Clip": lambda x, low=None, high=None: x if low is None and high is None else x.clamp(low, high),
+    "Clip": _clip,
     "Concat": lambda *parts, axis: torch.cat(parts, axis),
     "ConstantOfShape": lambda shape, *, value=0.0: torch.as_tensor(value, device="cpu").reshape(()).expand(shape),
     "Conv": partial(_conv, False),
@@ -237,15 +272,13 @@ OPERATORS: dict[str, Callable[..., Any]] = {
     "PRelu": lambda x, slope: torch.where(x < 0, slope * x, x),
     "QuantizeLinear": _quantize,
     "Range": partial(torch.arange, device="cpu"),
-    "Reshape": lambda x, shape, *, allowzero=0: x.reshape(
-        [extent if extent or allowzero else x.shape[at] for at, extent in enumerate(shape)]
-    ),
+    "Reshape": _reshape,
     "ScatterElements": _scatter,
     "ScatterND": _scatter_nd,
     "Shape": lambda x, *, start=0, end=None: torch.from_numpy(np.array(x.shape[start:end], np.int64)),
     "Slice": _slice,
     "Softmax": lambda x, *, axis=-1: x.softmax(axis),
-    "Split": lambda x, sizes=None, *, axis=0, num_outputs=1: x.split(sizes or -(-x.shape[axis] // num_outputs), axis),
+    "Split": _split,
     "Squeeze": lambda x, axes=None: x.squeeze() if axes is None else x.squeeze(axes),
     "Tile": torch.tile,
     "TopK": lambda x, count, *, axis=-1, largest=1: tuple(

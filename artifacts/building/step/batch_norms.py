@@ -17,9 +17,11 @@ from typing import Any
 import torch
 from torch import Tensor
 from torch.fx import Graph, GraphModule, Node
+from torch.fx.node import map_arg
 
 aten = torch.ops.aten
-_MEAN, _VARIANCE, _TRAINING = 3, 4, 5
+_MEAN = 3
+_VARIANCE = 4
 """Positions in the arguments of ``aten.batch_norm``."""
 _MOMENTUM = 0.1
 """Momentum of layers with ``momentum=None``. In torch, these average all batches since the training began, but a client
@@ -31,7 +33,8 @@ def set_momentum(model: torch.nn.Module) -> None:
     for module in model.modules():
         if not isinstance(module, torch.nn.modules.batchnorm._BatchNorm) or module.momentum is not None:
             continue
-        mean, variance = module.running_mean, module.running_var
+        mean = module.running_mean
+        variance = module.running_var
         if mean is not None and variance is not None and _is_untrained(mean, variance):
             module.momentum = _MOMENTUM
 
@@ -49,7 +52,8 @@ def untrained_statistics(graph: GraphModule) -> dict[str, Tensor]:
 def keep_variances_positive(graph: GraphModule, statistics: Collection[str]) -> None:
     """Treat negative variances as 0, in place. The server's optimizer or its noise could make a variance negative."""
     for node in list(graph.graph.nodes):
-        if (names := _statistics_of(node)) and names[1] in statistics:
+        names = _statistics_of(node)
+        if names and names[1] in statistics:
             variance = node.args[_VARIANCE]
             with graph.graph.inserting_before(node):
                 positive = graph.graph.call_function(aten.relu.default, (variance,))
@@ -74,12 +78,14 @@ def with_batch_statistics(graph: GraphModule, statistics: Collection[str]) -> Gr
             outputs = outputs[0] if isinstance(outputs, tuple | list) else outputs
             new.output((copies[outputs], *(running[name] for name in statistics)))
         elif names and names[0] in statistics:
-            current = [
-                running.get(name, copies[value]) for name, value in zip(names, node.args[_MEAN:_TRAINING], strict=True)
-            ]
-            first = [copies.get(value, value) for value in node.args[:_MEAN]]
-            results = new.call_function(normalise_batch, (*first, *current, *node.args[_TRAINING + 1 : -1]))
-            copies[node], *updated = (new.call_function(getitem, (results, position)) for position in range(3))
+            values, weight, bias, mean, variance, _training, momentum, epsilon, _cudnn = map_arg(
+                node.args, copies.__getitem__
+            )
+            mean = running.get(names[0], mean)
+            variance = running.get(names[1], variance)
+            results = new.call_function(normalise_batch, (values, weight, bias, mean, variance, momentum, epsilon))
+            normalised, *updated = (new.call_function(getitem, (results, position)) for position in range(3))
+            copies[node] = normalised
             running.update(zip(names, updated, strict=True))
         else:
             copies[node] = new.node_copy(node, copies.__getitem__)
@@ -100,8 +106,10 @@ def normalise_batch(
     A single value has no variance, and torch refuses it in training. Here, it is normalised with the running
     statistics, so that the last batch of a user can have one example.
     """
-    axes, broadcast = [0, *range(2, values.ndim)], [1, -1, *[1] * (values.ndim - 2)]
+    axes = [0, *range(2, values.ndim)]
+    broadcast = [1, -1, *[1] * (values.ndim - 2)]
     positions = prod(values.shape[2:])
+    # The batch size is not known while the graph is traced. So it is counted, and tested, with tensor operations.
     count = values.new_ones(values.shape[0]).sum() * positions
     batch_mean = values.mean(axes)
     if positions == 1:
@@ -128,9 +136,14 @@ def _statistics_of(node: Node) -> list[str]:
     """Return the names of the running mean and variance if the node is a batch norm that has them."""
     if node.target is not aten.batch_norm.default:
         return []
-    sources: list[Any] = [value for value in node.args[_MEAN:_TRAINING] if isinstance(value, Node)]
-    # The variance may have been made positive.
-    return [str((source if source.op == "get_attr" else source.args[0]).target) for source in sources]
+    names = []
+    for position in (_MEAN, _VARIANCE):
+        source: Any = node.args[position]
+        if isinstance(source, Node):
+            # `keep_variances_positive` may have put a ReLU between the buffer and the batch norm.
+            buffer: Any = source if source.op == "get_attr" else source.args[0]
+            names.append(str(buffer.target))
+    return names
 
 
 def _is_untrained(mean: Tensor, variance: Tensor) -> bool:

@@ -2,6 +2,9 @@
 
 The gradients of convolutions and of pooling extract windows from the images, and multiply matrices. `winograd.py` has a
 faster way for the most common convolutions.
+
+torch's tracer calls each function in place of the operator that the table at the end names, with the same arguments. A
+function returns `NotImplemented` to leave the operator as it is. An "extent" is the size of a tensor along one axis.
 """
 
 from __future__ import annotations
@@ -44,18 +47,21 @@ def convolution_backward(
     """
     images_gradient = weight_gradient = bias_gradient = None
     stride, padding, dilation = (_per_axis(values, weight.ndim - 2) for values in (stride, padding, dilation))
-    if not transposed and {*stride, *dilation, groups} == {1} and winograd.saves_time(images, weight):
-        both = winograd.gradients(gradient, images, weight, padding)
-        images_gradient, weight_gradient = (value if output_mask[at] else None for at, value in enumerate(both))
+    needs_images, needs_weight, needs_bias = output_mask
+    is_plain = not transposed and {*stride, *dilation, groups} == {1}
+    if is_plain and winograd.saves_time(images, weight):
+        of_images, of_weight = winograd.gradients(gradient, images, weight, padding)
+        images_gradient = of_images if needs_images else None
+        weight_gradient = of_weight if needs_weight else None
     else:
-        if output_mask[0] and transposed:
+        if needs_images and transposed:
             images_gradient = aten.convolution(gradient, weight, None, stride, padding, dilation, False, [0], groups)
-        elif output_mask[0]:
+        elif needs_images:
             images_gradient = _input_gradient(gradient, weight, images.shape[2:], stride, padding, dilation, groups)
-        if output_mask[1]:
+        if needs_weight:
             inputs, results = (gradient, images) if transposed else (images, gradient)
             weight_gradient = _weight_gradient(inputs, results, weight.shape, stride, padding, dilation, groups)
-    if output_mask[2]:
+    if needs_bias:
         bias_gradient = gradient.sum([0, *range(2, gradient.ndim)])
     return images_gradient, weight_gradient, bias_gradient
 
@@ -92,17 +98,19 @@ def _input_gradient(
     groups: int = 1,
 ) -> Tensor:
     """Return the gradient of a convolution's input images, whose height and width are `extents`."""
-    missing = [
-        extent - ((count - 1) * step - 2 * edge + gap * (size - 1) + 1)
-        for extent, count, step, edge, gap, size in zip(
-            extents, gradient.shape[2:], stride, padding, dilation, weight.shape[2:], strict=True
-        )
-    ]
+    # With a stride, the last pixels may lie behind the last window. The transposed convolution has to add them.
+    missing = []
+    for axis, extent in enumerate(extents):
+        last_start = (gradient.shape[2 + axis] - 1) * stride[axis]
+        window = dilation[axis] * (weight.shape[2 + axis] - 1) + 1
+        covered = last_start + window - 2 * padding[axis]
+        missing.append(extent - covered)
     output_padding = [max(0, difference) for difference in missing]
     images = aten.convolution(gradient, weight, None, stride, padding, dilation, True, output_padding, groups)
     for axis, (extent, difference) in enumerate(zip(extents, missing, strict=True), 2):
         # The windows of a pooling operator may extend beyond the image. Crop the gradient to the image.
-        images = images.narrow(axis, 0, extent) if difference < 0 else images
+        if difference < 0:
+            images = images.narrow(axis, 0, extent)
     result: Tensor = images
     return result
 
@@ -124,8 +132,11 @@ def max_pool_backward(
 ) -> Tensor:
     """Replace ``aten.max_pool2d_with_indices_backward``. The first of several equal maxima gets the gradient."""
     kernel, padding, dilation = (_per_axis(values, 2) for values in (kernel, padding, dilation))
-    stride, size, positions = _per_axis(stride or kernel, 2), math.prod(kernel), gradient.shape[-2:]
-    if (stride, padding, dilation) == (kernel, [0, 0], [1, 1]) and images.shape[-2:] == _times(positions, kernel):
+    stride = _per_axis(stride or kernel, 2)
+    size = math.prod(kernel)
+    positions = gradient.shape[-2:]
+    windows_touch = stride == kernel and padding == [0, 0] and dilation == [1, 1]
+    if windows_touch and images.shape[-2:] == _times(positions, kernel):
         return _max_of_tiles_backward(gradient, images, kernel)
     planes = images.reshape(1, -1, *images.shape[-2:]).movedim(1, -1)
     (windows,) = extract_windows(planes, kernel, stride, padding, dilation, positions, pad_value=-math.inf)
@@ -140,7 +151,8 @@ def max_pool_backward(
 
 def _adaptive_max_pool_backward(gradient: Tensor, images: Tensor, indices: Tensor) -> Any:
     """Replace ``aten.adaptive_max_pool2d_backward`` if the windows tile the image, as a single window does."""
-    extents, positions = images.shape[-2:], gradient.shape[-2:]
+    extents = images.shape[-2:]
+    positions = gradient.shape[-2:]
     if any(extent % count for extent, count in zip(extents, positions, strict=True)):
         return NotImplemented
     kernel = [extent // count for extent, count in zip(extents, positions, strict=True)]
@@ -149,7 +161,8 @@ def _adaptive_max_pool_backward(gradient: Tensor, images: Tensor, indices: Tenso
 
 def _max_of_tiles_backward(gradient: Tensor, images: Tensor, kernel: _Extents) -> Tensor:
     """Compute the gradient for windows that tile the image, without copying values into windows and back."""
-    (down, across), count = kernel, gradient.shape[-1]
+    down, across = kernel
+    count = gradient.shape[-1]
     # Multiplying by this matrix repeats the value of each window for all its pixels. Runtimes do this faster than
     # copying or comparing single values.
     repeat = torch.eye(count).repeat_interleave(across, 1).tile(1, down)
@@ -180,8 +193,10 @@ def average_pool_backward(
     divisor_override: int | None,
 ) -> Tensor:
     """Replace ``aten.avg_pool2d_backward``. All values of a window get the same gradient."""
-    kernel, padding = _per_axis(kernel, 2), _per_axis(padding, 2)
-    stride, positions = _per_axis(stride or kernel, 2), gradient.shape[-2:]
+    kernel = _per_axis(kernel, 2)
+    padding = _per_axis(padding, 2)
+    stride = _per_axis(stride or kernel, 2)
+    positions = gradient.shape[-2:]
     if divisor_override:
         gradient = gradient / divisor_override
     else:
@@ -190,7 +205,8 @@ def average_pool_backward(
             sizes = _window_sizes(
                 positions[axis], kernel[axis], stride[axis], padding[axis], images.shape[axis - 2], counted
             )
-            gradient = gradient / sizes.reshape(-1, *[1] * (1 - axis))
+            shape = (-1, 1) if axis == 0 else (-1,)
+            gradient = gradient / sizes.reshape(shape)
     planes = gradient.reshape(-1, 1, *positions)
     repeat = torch.ones(1, 1, *kernel)
     return _input_gradient(planes, repeat, images.shape[-2:], stride, padding, (1, 1)).reshape(images.shape)
@@ -225,8 +241,10 @@ def _adaptive_average_pool_backward(gradient: Tensor, images: Tensor) -> Tensor:
 
 def _mean_matrix(extent: int, count: int) -> Tensor:
     """Return the weight of each value in each mean along an axis, float32 [count, extent]."""
-    window, value = torch.arange(count).unsqueeze(1), torch.arange(extent)
-    start, end = window * extent // count, ((window + 1) * extent + count - 1) // count
+    window = torch.arange(count).unsqueeze(1)
+    value = torch.arange(extent)
+    start = window * extent // count
+    end = ((window + 1) * extent + count - 1) // count
     return ((start <= value) & (value < end)) / (end - start)
 
 
@@ -271,13 +289,14 @@ def _layer_norm_backward(
     axes = list(range(-len(extents), 0))
     centred = values - mean
     values_gradient = weight_gradient = bias_gradient = None
-    if output_mask[0]:
+    needs_values, needs_weight, needs_bias = output_mask
+    if needs_values:
         scaled = gradient if weight is None else gradient * weight
         slope = (scaled * centred).mean(axes, keepdim=True) * inverse_deviation * inverse_deviation
         values_gradient = (scaled - scaled.mean(axes, keepdim=True) - centred * slope) * inverse_deviation
-    if output_mask[1]:
+    if needs_weight:
         weight_gradient = (gradient * (centred * inverse_deviation)).reshape(-1, *extents).sum(0)
-    if output_mask[2]:
+    if needs_bias:
         bias_gradient = gradient.reshape(-1, *extents).sum(0)
     return values_gradient, weight_gradient, bias_gradient
 
@@ -295,8 +314,9 @@ def _variance_and_mean(
 
 
 def _squeeze(values: Tensor, axes: Sequence[int]) -> Tensor:
-    squeezed = {axis % values.ndim for axis in axes}
-    return values.reshape([extent for axis, extent in enumerate(values.shape) if axis not in squeezed or extent != 1])
+    axes = [axis % values.ndim for axis in axes]
+    squeezed = {axis for axis in axes if values.shape[axis] == 1}
+    return values.reshape([extent for axis, extent in enumerate(values.shape) if axis not in squeezed])
 
 
 def _slice_backward(gradient: Tensor, extents: Sequence[int], axis: int, start: int, end: int, step: int) -> Any:
@@ -304,12 +324,16 @@ def _slice_backward(gradient: Tensor, extents: Sequence[int], axis: int, start: 
     if step != 1 or not isinstance(extent, int):
         return _TORCH_DECOMPOSITIONS[aten.slice_backward.default](gradient, extents, axis, start, end, step)
     # Pad the gradient with zeros. torch's own decomposition is a scatter, which copies single values.
-    before = min(start % extent if start < 0 else start, extent)
+    if start < 0:
+        start %= extent
+    before = min(start, extent)
     after = extent - before - gradient.shape[axis]
-    return pad(gradient, [0, 0] * (len(extents) - axis % len(extents) - 1) + [before, after])
+    # `pad` takes the widths of the last axis first.
+    later_axes = len(extents) - axis % len(extents) - 1
+    return pad(gradient, [0, 0] * later_axes + [before, after])
 
 
-# Decompositions from torch. Those in _OWN take precedence.
+# Decompositions from torch. Those in `_OWN_DECOMPOSITIONS` take precedence.
 _TORCH_DECOMPOSITIONS = get_decompositions(
     (
         aten.native_group_norm,

@@ -1,4 +1,8 @@
-"""Convert a graph of the training step to float16 for GPUs. Its parameters stay float32."""
+"""Convert a graph of the training step to float16 for GPUs. Its parameters stay float32.
+
+onnxruntime's converter does the work. This module tells it which nodes must stay in float32. They carry no marks, so
+they are found by what they depend on: the update, for example, is everything behind the finished gradient.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +70,8 @@ def _read_ids_directly(graph: GraphProto) -> None:
 
 def _float32_nodes(graph: GraphProto) -> list[NodeProto]:
     """Return the nodes that must compute in float32."""
-    loss_and_update = (_needed_for(graph, names.LOSS) & _depending_on(graph, names.OUTPUTS)) | _update_nodes(graph)
+    loss_nodes = _needed_for(graph, names.LOSS) & _depending_on(graph, names.OUTPUTS)
+    loss_and_update = loss_nodes | _update_nodes(graph)
     constants = {tensor.name: tensor for tensor in graph.initializer}
     return [
         node
@@ -128,7 +133,8 @@ def _needed_for(graph: GraphProto, value: str) -> set[str]:
 
 def _depending_on(graph: GraphProto, value: str) -> set[str]:
     """Return the names of the nodes that depend on a value."""
-    dependent, nodes = {value}, set()
+    dependent = {value}
+    nodes = set()
     for node in graph.node:
         if dependent & {*node.input}:
             dependent |= {*node.output}

@@ -57,6 +57,7 @@ def apply_update(inputs: UpdateInputs, gradient: Tensor, options: BuildOptions) 
 
 
 def _direction(inputs: UpdateInputs, gradient: Tensor, optimizer: OptimizerKind) -> tuple[Tensor, Tensor | None]:
+    """Return the vector that the learning rate scales, and the new state."""
     if inputs.state is None:
         return gradient, None
     if optimizer == "momentum":
@@ -67,5 +68,6 @@ def _direction(inputs: UpdateInputs, gradient: Tensor, optimizer: OptimizerKind)
     first = BETAS[0] * inputs.state[0] + (1 - BETAS[0]) * gradient
     second = BETAS[1] * inputs.state[1] + (1 - BETAS[1]) * gradient * gradient
     # beta ** step, computed with exp because some GPU backends run the Pow operator on the CPU.
-    corrections = [1 - torch.exp(inputs.step * math.log(beta)) for beta in BETAS]
-    return corrections[1].sqrt() / corrections[0] * first / (second.sqrt() + EPSILON), torch.stack([first, second])
+    first_correction, second_correction = (1 - torch.exp(inputs.step * math.log(beta)) for beta in BETAS)
+    direction = second_correction.sqrt() / first_correction * first / (second.sqrt() + EPSILON)
+    return direction, torch.stack([first, second])

@@ -1,4 +1,9 @@
-"""Check that training steps with the exported files are finite, and give the same results as torch's own gradients."""
+"""Check that an exported training step behaves like torch, before a build publishes its files.
+
+`TorchSteps` takes three steps with torch. `check_parity` repeats them with a `StepEngine`, which runs the ONNX files,
+and compares the results. The engine takes features, which are the results of the model's frozen layers. Further checks
+cover what this comparison misses: the model's initial weights, unusual batches, and frozen layers in float16 or int8.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +17,13 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedbus.artifacts.building.diagnosis import find_origin
-from fedbus.artifacts.building.outputs import Loss
-from fedbus.artifacts.building.step.optimizers import UpdateInputs, apply_update
-from fedbus.artifacts.building.step.trace import FlatLayout
+from fedbus.artifacts.building.losses import Loss
+from fedbus.artifacts.building.step.torch_reference import TorchReference, plain_tensors
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import SelfCheckError
-from fedbus.artifacts.graph_names import plain_name
 from fedbus.artifacts.manifest import ReducedAs, ReducedPrefix
-from fedbus.artifacts.options import STATE_ROWS, BuildOptions
+from fedbus.artifacts.options import BuildOptions
 
 # Largest accepted relative difference for steps in float32. Summing float32 values in another order changes results by
 # about 1e-6. A wrong graph or a swapped tensor changes them by far more.
@@ -45,10 +47,6 @@ _ROUNDING_FACTOR = 4.0
 """Largest accepted difference in the parameters, as a multiple of the one that rounding errors cause in torch."""
 _MAX_ROUNDING_ERROR = 0.05
 """Largest accepted relative difference in the parameters, however sensitive the model is."""
-# AdamW divides a gradient by its own magnitude. If a gradient is only rounding error, as for the bias of an attention
-# layer's keys, so is the update. With AdamW, parameters whose gradient is below this fraction of the whole gradient's
-# root mean square are not compared.
-_NOISE_FLOOR = 1e-3
 
 
 class MaskedGradientError(SelfCheckError):
@@ -81,105 +79,6 @@ class StepAgreement(NamedTuple):
     update: float
 
 
-class TorchReference:
-    """The model, and the trained parameters after some steps.
-
-    Attributes:
-        parameters: the trained parameters, float32 [n]. Their last values can be running statistics of batch norms.
-        comparable: False for parameters that a comparison should leave out; see `_NOISE_FLOOR`. bool [n].
-        layout: names and shapes of the trained parameters.
-    """
-
-    def __init__(
-        self, model: TrainableModel, order: Sequence[str], loss: Loss, options: BuildOptions, start: torch.Tensor
-    ) -> None:
-        named = _plain_tensors(model)
-        parameters = {name for name, _ in model.plain_parameters()}
-        statistics = tuple(name for name in order if name not in parameters)
-        self.layout = FlatLayout({name: named[name].shape for name in order}, statistics)
-        self.parameters = start.clone()
-        self.comparable = torch.ones(len(start), dtype=torch.bool)
-        self._model, self._loss, self._options, self._start = model, loss, options, start.clone()
-        self._raw = _full_names(model)
-        count = self.layout.learned
-        rows = STATE_ROWS[options.optimizer]
-        self._state = torch.zeros(rows, count) if rows else None
-        self._anchor = start[:count].clone() if options.proximal else None
-        self._rate, self._steps = torch.tensor(options.learning_rate), 0
-
-    def outputs(self, inputs: torch.Tensor) -> torch.Tensor:
-        """Return the model's outputs with the current parameters. Raises SelfCheckError unless they are finite."""
-        tensors = self.layout.tensors(self.parameters)
-        with torch.no_grad():
-            outputs = self._call(tensors, inputs)
-            if not outputs.isfinite().all():
-                origin = find_origin(lambda: [self._call(tensors, inputs)])
-                raise SelfCheckError(
-                    f"the model's outputs are not finite: {origin.cause if origin else 'the cause is random'}",
-                    hint=origin.hint if origin else "check whether the model computes with random numbers",
-                )
-        return outputs
-
-    def step(self, inputs: torch.Tensor, targets: torch.Tensor) -> float:
-        """Take a step and return the loss before it.
-
-        Raises SelfCheckError when the loss, the gradient or the new parameters are not finite. The message names
-        the cause.
-        """
-        tensors = self._copies(self.parameters)
-        loss, *gradients = self._results(tensors, inputs, targets)
-        gradient = torch.cat([part.reshape(-1) for part in gradients])
-        count = self.layout.learned
-        if self._options.optimizer == "adamw":
-            self.comparable[:count] &= gradient.abs() > _NOISE_FLOOR * gradient.square().mean().sqrt()
-        self._steps += 1
-        step = torch.tensor(float(self._steps))
-        update_inputs = UpdateInputs(self.parameters[:count], self._rate, self._state, step, self._anchor)
-        updated, self._state = apply_update(update_inputs, gradient, self._options)
-        statistics = [tensors[name].detach().reshape(-1) for name in self.layout.statistics]
-        self.parameters = torch.cat([updated, *statistics])
-        if not (loss.isfinite() and self.parameters.isfinite().all()):
-            raise self._explain(inputs, targets)
-        return float(loss)
-
-    def _copies(self, parameters: torch.Tensor) -> dict[str, torch.Tensor]:
-        """Return the tensors of a step. Gradients are computed for all but the running statistics."""
-        named = self.layout.tensors(parameters)
-        return {name: value.clone().requires_grad_(name not in self.layout.statistics) for name, value in named.items()}
-
-    def _results(
-        self, tensors: dict[str, torch.Tensor], inputs: torch.Tensor, targets: torch.Tensor
-    ) -> list[torch.Tensor]:
-        """Return the loss and the gradients. Running statistics in `tensors` are updated in place, as torch does."""
-        owners = [self._model.get_submodule(self._raw[name].rpartition(".")[0]) for name in self.layout.statistics]
-        for owner in owners:
-            owner.training = True
-        try:
-            loss = self._loss(self._call(tensors, inputs), targets)
-        finally:
-            for owner in owners:
-                owner.training = False
-        learned = [value for name, value in tensors.items() if name not in self.layout.statistics]
-        return [loss.detach(), *torch.autograd.grad(loss, learned, allow_unused=True, materialize_grads=True)]
-
-    def _explain(self, inputs: torch.Tensor, targets: torch.Tensor) -> SelfCheckError:
-        """Return the error for a step that is not finite: it already fails with the first parameters, or diverges."""
-        origin = find_origin(lambda: self._results(self._copies(self._start), inputs, targets))
-        if origin:
-            return SelfCheckError(
-                f"the loss or its gradient is not finite, in torch too: {origin.cause}", hint=origin.hint
-            )
-        return SelfCheckError(
-            f"training diverges in step {self._steps} with the learning rate {float(self._rate):.3g}",
-            hint="lower --learning-rate",
-        )
-
-    def _call(self, tensors: dict[str, torch.Tensor], inputs: torch.Tensor) -> torch.Tensor:
-        by_raw_name = {self._raw[name]: value for name, value in tensors.items()}
-        outputs: torch.Tensor = torch.func.functional_call(self._model, by_raw_name, (inputs,))
-        return outputs
-
-
 class TorchSteps:
     """Outputs of torch, and three training steps that it took, to compare several engines with them.
 
@@ -209,28 +108,34 @@ class TorchSteps:
         examples as the largest batch. Raises SelfCheckError when a result is not finite.
         """
         self._generator = np.random.default_rng(options.seed)
-        named = _plain_tensors(model)
+        named = plain_tensors(model)
         self.initial = torch.cat([named[name].detach().reshape(-1) for name in order])
         # LoRA's B is initially zero, which makes the gradient of A zero. So start from perturbed parameters.
         noise = self._generator.standard_normal(len(self.initial), dtype=np.float32)
-        self.rate, smoothing = options.learning_rate, options.label_smoothing
+        self.rate = options.learning_rate
+        smoothing = options.label_smoothing
         self._new_reference = partial(TorchReference, model, order, loss, options)
         examples = torch.from_numpy(inputs)
         for size in _PERTURBATIONS:
             self.start = self.initial + size * torch.from_numpy(noise)
             self.reference = self._new_reference(self.start)
             self.outputs = self.reference.outputs(examples).numpy()
-            grown = np.abs(self.outputs).max() / _MOST_GROWTH
-            if grown <= 1 or grown <= float(self._new_reference(self.initial).outputs(examples).abs().max()):
+            scaled_peak = np.abs(self.outputs).max() / _MOST_GROWTH
+            if scaled_peak <= 1:
+                break
+            initial_peak = float(self._new_reference(self.initial).outputs(examples).abs().max())
+            if scaled_peak <= initial_peak:
                 break
         classes = self.outputs.shape[-1]
-        self.labels, self.losses = [], []
+        self.labels = []
+        self.losses = []
         self.path: list[torch.Tensor] = []
         self._steps: list[tuple[torch.Tensor, torch.Tensor]] = []
         for batch in _BATCH_SIZES:
             labels = self._generator.integers(0, classes, (batch, *self.outputs.shape[1:-1]))
             onehot = torch.nn.functional.one_hot(torch.from_numpy(labels), classes).float()
-            step = torch.from_numpy(inputs[:batch]), (1 - smoothing) * onehot + smoothing / classes
+            targets = (1 - smoothing) * onehot + smoothing / classes
+            step = (torch.from_numpy(inputs[:batch]), targets)
             self.labels.append(labels)
             self.losses.append(self.reference.step(*step))
             self._steps.append(step)
@@ -246,7 +151,8 @@ class TorchSteps:
 
     def update_error(self, parameters: NDArray[np.float32]) -> float:
         """Return the difference between parameters after the same steps and torch's, relative to their change."""
-        comparable, learned = self.reference.comparable.numpy(), self.reference.layout.learned
+        comparable = self.reference.comparable.numpy()
+        learned = self.reference.layout.learned
         expected = np.where(comparable, (self.reference.parameters - self.start).numpy(), 0)
         error = np.where(comparable, parameters - self.start.numpy(), 0) - expected
         # Running statistics of batch norms change more than weights, so compare them separately.
@@ -258,7 +164,8 @@ class TorchSteps:
     @cached_property
     def rounding_error(self) -> float:
         """The `update_error` of torch's own steps after a change of the inputs as small as a rounding error."""
-        return self.update_error(self._repeat(_INPUT_JITTER)[0].parameters.numpy())
+        jittered, _ = self._repeat(_INPUT_JITTER)
+        return self.update_error(jittered.parameters.numpy())
 
     def along(self, trainer: StepEngine, features: NDArray[np.float32]) -> TorchSteps:
         """Return the same steps, each taken from the parameters that the engine has before it.
@@ -266,6 +173,7 @@ class TorchSteps:
         Their `reference` has the sum of the changes, so that a rounding error of one step cannot grow in the next.
         """
         steps = copy(self)
+        # The copy must compute this cached property again.
         vars(steps).pop("rounding_error", None)
         steps.path = []
         trainer.begin(self.start.numpy(), self.rate)
@@ -277,13 +185,16 @@ class TorchSteps:
 
     def _repeat(self, change: float) -> tuple[TorchReference, list[float]]:
         """Take the steps again after a random relative change of the inputs. Return the result and the losses."""
-        repeated, losses = self._new_reference(self.start), []
+        repeated = self._new_reference(self.start)
+        losses = []
         for number, (examples, targets) in enumerate(self._steps):
             noise = torch.from_numpy(self._generator.standard_normal(examples.shape, dtype=np.float32))
-            own = repeated.parameters
-            repeated.parameters = before = self.path[number] if self.path else own
+            # With a path, take the step from the engine's parameters, and add only its change to the sum so far.
+            accumulated = repeated.parameters
+            before = self.path[number] if self.path else accumulated
+            repeated.parameters = before
             losses.append(repeated.step(examples * (1 + change * noise), targets))
-            repeated.parameters += own - before
+            repeated.parameters += accumulated - before
         return repeated, losses
 
 
@@ -300,28 +211,29 @@ def check_parity(
     outputs = _relative_error(difference, np.abs(expected.outputs).max())
     loss_errors = []
     for labels, loss in zip(expected.labels, expected.losses, strict=True):
-        found = trainer.train_step(features[: len(labels)], labels)
-        loss_errors.append(_relative_error(abs(found - loss), abs(loss)))
+        engine_loss = trainer.train_step(features[: len(labels)], labels)
+        loss_errors.append(_relative_error(abs(engine_loss - loss), abs(loss)))
     update = expected.update_error(trainer.parameters())
     agreement = StepAgreement(outputs, largest(loss_errors), update)
     if not np.isfinite(agreement).all():
         raise MaskedGradientError.explained()
-    close = largest((outputs, agreement.loss)) <= tolerance < update <= _MAX_ROUNDING_ERROR
-    # The gradients of ReLU6 or max pooling jump, so a rounding error can change them by much more.
-    if close and update <= _ROUNDING_FACTOR * expected.rounding_error:
+    if largest(agreement) <= tolerance:
         return agreement
-    if not largest(agreement) <= tolerance:
-        # In deep models with new batch norms, each step multiplies the rounding errors of the one before. Then torch
-        # cannot repeat its own three steps, and only steps from equal parameters can be compared.
-        if not expected.path and outputs <= tolerance < expected.rounding_error:
-            return check_parity(trainer, expected.along(trainer, features), features, tolerance=tolerance)
-        raise SelfCheckError(
-            f"the training step differs from torch: outputs by {outputs:.2g}, loss by {agreement.loss:.2g}, "
-            f"parameters after three steps by {update:.2g}",
-            hint="check whether the model's results are random (random numbers, or dropout that ignores self.training) "
-            "or depend on the batch size; if not, report a bug with its code",
-        )
-    return agreement
+
+    # The gradients of ReLU6 or max pooling jump, so a rounding error can change them by much more.
+    only_update_differs = outputs <= tolerance and agreement.loss <= tolerance
+    if only_update_differs and update <= _MAX_ROUNDING_ERROR and update <= _ROUNDING_FACTOR * expected.rounding_error:
+        return agreement
+    # In deep models with new batch norms, each step multiplies the rounding errors of the one before. Then torch
+    # cannot repeat its own three steps, and only steps from equal parameters can be compared.
+    if not expected.path and outputs <= tolerance and expected.rounding_error > tolerance:
+        return check_parity(trainer, expected.along(trainer, features), features, tolerance=tolerance)
+    raise SelfCheckError(
+        f"the training step differs from torch: outputs by {outputs:.2g}, loss by {agreement.loss:.2g}, "
+        f"parameters after three steps by {update:.2g}",
+        hint="check whether the model's results are random (random numbers, or dropout that ignores self.training) "
+        "or depend on the batch size; if not, report a bug with its code",
+    )
 
 
 def largest(values: Iterable[float]) -> float:
@@ -341,8 +253,10 @@ def compare_reduced(
     Both must have begun a task with the same parameters. Raises SelfCheckError when the activations differ by more than
     REDUCED_TOLERANCE.
     """
-    expected, features = exact.features(inputs), reduced.features(inputs)
+    expected = exact.features(inputs)
+    features = reduced.features(inputs)
     error = float(np.linalg.norm(features - expected) / max(float(np.linalg.norm(expected)), 1e-9))
+    # Written with `not`, so that NaN fails too.
     if not error <= REDUCED_TOLERANCE:
         raise SelfCheckError(
             f"the activations of the frozen layers as {stored} differ from float32 by {error:.2g} of their norm",
@@ -401,16 +315,3 @@ def _describe_cause(expected: TorchSteps, inputs: NDArray[np.float32]) -> str:
         except SelfCheckError as error:
             return error.message
     return "the loss or its gradient is not finite"
-
-
-def _plain_tensors(model: TrainableModel) -> dict[str, torch.Tensor]:
-    """Return the model's parameters and buffers by their names without the parts that wrapper modules add."""
-    buffers = {plain_name(name): value for name, value in model.wrapped.named_buffers()}
-    return {**buffers, **dict(model.plain_parameters())}
-
-
-def _full_names(model: TrainableModel) -> dict[str, str]:
-    """Return the full name of each parameter and buffer in the model, by its name in `_plain_tensors`."""
-    plain = {id(value): name for name, value in _plain_tensors(model).items()}
-    tensors = (*model.named_parameters(), *model.named_buffers())
-    return {plain[id(value)]: raw for raw, value in tensors if id(value) in plain}

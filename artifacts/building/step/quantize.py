@@ -1,4 +1,8 @@
-"""Store a frozen backbone in fewer bytes: with float16 weights, or with matrix products in int8."""
+"""Store a model's frozen layers in fewer bytes: with float16 weights, or with matrix products in int8.
+
+This implements `--backbone-dtype`, which shortens the download of clients. It rewrites a finished ONNX graph. New
+values are named after the one that they derive from, such as `NAME.scales`, and the functions find them by these names.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,8 @@ from fedbus.artifacts.manifest import ReducedAs
 
 _Arrays = dict[str, NDArray[Any]]
 
-_MAX_BYTE, _ZERO_POINT = 255, 128
+_MAX_BYTE = 255
+_ZERO_POINT = 128
 """The largest byte, and the byte that represents zero between positive and negative activations."""
 _LEAST_RESULTS = {"Gelu": (-0.17, 32), "Relu": (0.0, 0)}
 """Operators whose results are hardly ever negative: their least result, and the byte that represents zero.
@@ -68,13 +73,18 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
 
 def _inputs(nodes: list[Any]) -> set[str]:
     """Return the names of the values that nodes read, also in the bodies of their loops."""
-    inner = [step for node in nodes for attribute in node.attribute for step in attribute.g.node]
+    bodies = [attribute.g for node in nodes for attribute in node.attribute]
+    inner = [node for body in bodies for node in body.node]
     return {name for node in (*nodes, *inner) for name in node.input}
+
+
+def _floats(constants: _Arrays) -> _Arrays:
+    return {name: value for name, value in constants.items() if value.dtype == np.float32}
 
 
 def _convert_to_float16(constants: _Arrays) -> list[Any]:
     """Convert constants with several axes to float16. Return nodes that convert them back under their old names."""
-    large = [name for name, value in constants.items() if value.dtype == np.float32 and value.ndim > 1]
+    large = [name for name, value in _floats(constants).items() if value.ndim > 1]
     for name in large:
         # Values outside float16's range become infinite. The build's comparison with float32 then rejects the model.
         with np.errstate(over="ignore"):
@@ -84,8 +94,9 @@ def _convert_to_float16(constants: _Arrays) -> list[Any]:
 
 def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
     """Return the nodes with products by weight matrices in int8. Add the quantized weights to `constants`."""
-    matrices = {name: value for name, value in constants.items() if value.dtype == np.float32 and value.ndim == 2}
-    transposes = [node for node in nodes if node.op_type == "Transpose" and node.input[0] in matrices]
+    matrices = {name: value for name, value in _floats(constants).items() if value.ndim == 2}
+    all_transposes = [node for node in nodes if node.op_type == "Transpose"]
+    transposes = [node for node in all_transposes if node.input[0] in matrices]
     matrices |= {node.output[0]: matrices[node.input[0]].T for node in transposes}
     constants |= _SHARED_CONSTANTS
     makers = {name: node.op_type for node in nodes for name in node.output}
@@ -95,16 +106,20 @@ def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
         if node.op_type not in ("MatMul", "Gemm") or node.input[1] not in matrices:
             new_nodes.append(node)
             continue
-        source, result = node.input[0], node.output[0]
+        source = node.input[0]
+        result = node.output[0]
         if source not in quantized:
             quantized.add(source)
             new_nodes += _quantize_rows(source, makers.get(source, ""), constants)
         # Gemm comes only from torch's linear layers, which set no attribute except transB.
-        weights = matrices[node.input[1]].T if attributes_of(node).get("transB") else matrices[node.input[1]]
+        weights = matrices[node.input[1]]
+        if attributes_of(node).get("transB"):
+            weights = weights.T
         constants[f"{result}.weights"], constants[f"{result}.scales"] = quantize_columns(weights)
         new_nodes += _int8_matmul(source, result, *node.input[2:])
     used = _inputs(new_nodes)
-    return [node for node in new_nodes if node not in transposes or node.output[0] in used]
+    unused = [node for node in transposes if node.output[0] not in used]
+    return [node for node in new_nodes if node not in unused]
 
 
 def _convert_tables(nodes: list[Any], constants: _Arrays) -> list[Any]:
@@ -137,7 +152,7 @@ def _int8_lookup(table: str, ids: str, result: str) -> list[Any]:
 
 
 def quantize_columns(weights: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDArray[np.float32]]:
-    """Return a matrix as int8 and the scale of each column. Each column has those of `_WEIGHT_LEVELS` that fit best."""
+    """Return a matrix as int8, and the scale of each column. Each uses the best of the `_WEIGHT_LEVELS`."""
     # Blocks of this size stay in the processor's cache.
     count = max(1, _CACHED_VALUES // len(weights))
     blocks = [_quantize_block(weights.T[start : start + count]) for start in range(0, weights.shape[1], count)]
@@ -148,22 +163,33 @@ def _quantize_block(columns: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDA
     """Quantize columns of a weight matrix, given as rows [n, inputs]."""
     columns = np.ascontiguousarray(columns)
     largest = np.maximum(np.abs(columns).max(1), _SMALLEST_SCALE)
-    values, scales = np.zeros(columns.shape, np.int8), np.ones_like(largest)
-    least = np.full_like(largest, np.inf)
+    values = np.zeros(columns.shape, np.int8)
+    scales = np.ones_like(largest)
+    least_error = np.full_like(largest, np.inf)
     for levels in _WEIGHT_LEVELS:
         scale = largest / np.float32(levels)
         scaled = columns / scale[:, None]
         rounded = np.rint(scaled)
-        first, second = rounded[:, : columns.shape[1] // 2 * 2 : 2], rounded[:, 1::2]
-        wrong = np.nonzero((np.abs(first + second) > _MAX_PAIR_SUM) & (first * second > 0))
-        excess = np.abs(first[wrong] + second[wrong]) - _MAX_PAIR_SUM
-        first[wrong] -= np.copysign(np.floor(excess / 2), first[wrong])
-        second[wrong] -= np.copysign(np.ceil(excess / 2), second[wrong])
+        _limit_pairs(rounded)
+        # The scaled weights are no longer needed, so their memory takes the rounding errors.
         scaled -= rounded
         error = np.einsum("ij,ij->i", scaled, scaled) * scale**2
-        better = error < least
-        values[better], scales[better], least[better] = rounded[better], scale[better], error[better]
+        better = error < least_error
+        values[better] = rounded[better]
+        scales[better] = scale[better]
+        least_error[better] = error[better]
     return values, scales
+
+
+def _limit_pairs(rounded: NDArray[np.float32]) -> None:
+    """Shrink adjacent weights [n, inputs] in place if their sum exceeds `_MAX_PAIR_SUM`. Each gives up half."""
+    paired = rounded.shape[1] // 2 * 2
+    first = rounded[:, 0:paired:2]
+    second = rounded[:, 1:paired:2]
+    too_large = np.nonzero((np.abs(first + second) > _MAX_PAIR_SUM) & (first * second > 0))
+    excess = np.abs(first[too_large] + second[too_large]) - _MAX_PAIR_SUM
+    first[too_large] -= np.copysign(np.floor(excess / 2), first[too_large])
+    second[too_large] -= np.copysign(np.ceil(excess / 2), second[too_large])
 
 
 def _quantize_rows(source: str, maker: str, constants: _Arrays) -> list[Any]:
@@ -174,15 +200,22 @@ def _quantize_rows(source: str, maker: str, constants: _Arrays) -> list[Any]:
     size, largest, step, scale, scaled = (f"{source}.{name}" for name in ("size", "largest", "step", "scale", "scaled"))
     least, zero = _LEAST_RESULTS.get(maker, (None, _ZERO_POINT))
     kind = maker if least is not None else "any"
+    # The bytes below the one for zero have to reach the least result.
     smallest = max(-least / zero, _SMALLEST_SCALE) if least else _SMALLEST_SCALE
     constants |= {
         f"bytes.{kind}.zero": np.array(zero, np.uint8),
         f"bytes.{kind}.step": np.array(1 / (_MAX_BYTE - zero), np.float32),
         f"bytes.{kind}.smallest": np.array(smallest, np.float32),
     }
+    if least is None:
+        find_largest = [
+            make_node("Abs", [source], [size]),
+            make_node("ReduceMax", [size, "bytes.last_axis"], [largest]),
+        ]
+    else:
+        find_largest = [make_node("ReduceMax", [source, "bytes.last_axis"], [largest])]
     return [
-        *([make_node("Abs", [source], [size])] if least is None else []),
-        make_node("ReduceMax", [size if least is None else source, "bytes.last_axis"], [largest]),
+        *find_largest,
         make_node("Mul", [largest, f"bytes.{kind}.step"], [step]),
         make_node("Max", [step, f"bytes.{kind}.smallest"], [scale]),
         make_node("Div", [source, scale], [scaled]),

@@ -1,4 +1,9 @@
-"""Split a model into a frozen backbone and a trained part, so that the backbone runs only once for each example."""
+"""Split a model into a frozen backbone and a trained part, so that the backbone runs only once for each example.
+
+This works on the exported `torch.fx` graph, so it needs no knowledge of the architecture. The backbone is also called
+the prefix, its result the features, and the trained part the suffix. `source` is the node of the model's input, and the
+"users" of a node are the nodes that read its result.
+"""
 
 from __future__ import annotations
 
@@ -39,10 +44,12 @@ def _sides(graph: Graph, source: Node, trainable: Set[str]) -> tuple[set[Node], 
 
     Other nodes, such as a mask that depends only on the batch size, are in neither set.
     """
-    frozen, trained = {source}, set()
+    frozen = {source}
+    trained: set[Node] = set()
     for node in graph.nodes:
         inputs = node.all_input_nodes
-        if (node.op == "get_attr" and node.target in trainable) or any(value in trained for value in inputs):
+        is_trained_parameter = node.op == "get_attr" and node.target in trainable
+        if is_trained_parameter or not trained.isdisjoint(inputs):
             trained.add(node)
         elif not _is_size(node) and any(value in frozen for value in inputs):
             frozen.add(node)
@@ -59,6 +66,7 @@ def _sides(graph: Graph, source: Node, trainable: Set[str]) -> tuple[set[Node], 
 
 
 def _prefix(whole: GraphModule, features: Node) -> GraphModule:
+    """Copy the nodes that compute the features into a graph of their own."""
     graph = Graph()
     copies: dict[Node, Node] = {}
     for node in whole.graph.nodes:
@@ -71,6 +79,7 @@ def _prefix(whole: GraphModule, features: Node) -> GraphModule:
 
 
 def _suffix(whole: GraphModule, features: Node, frozen: Set[Node]) -> GraphModule:
+    """Copy all nodes that are not frozen into a graph whose input is the features."""
     graph = Graph()
     placeholder = graph.placeholder("features")
     placeholder.meta = dict(features.meta)
@@ -98,7 +107,8 @@ def _suffix(whole: GraphModule, features: Node, frozen: Set[Node]) -> GraphModul
 
 def _size_of(graph: Graph, placeholder: Node, features: Node, size: Node) -> Node:
     """Return a node in the new graph that reads a size from the features' axis of the same size."""
-    value, shape = size.meta["val"], features.meta["val"].shape
+    value = size.meta["val"]
+    shape = features.meta["val"].shape
     axis = next((axis for axis, extent in enumerate(shape) if str(extent) == str(value)), None)
     if axis is None:
         raise ValueError(f"the trained part needs the size {size}, which no axis of the backbone's activations has")
@@ -130,15 +140,18 @@ def _pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained
     trained side gets its own copies of the nodes that depend on the input but on no weights, such as those of a mask.
     The graph and both sets are changed in place, unless the nodes that are passed on have another form.
     """
-    graph, weighted = whole.graph, _dependent_on_weights(whole)
-    passed_on = {node for node in frozen if any(user in trained for user in node.users)}
+    graph = whole.graph
+    weighted = _dependent_on_weights(whole)
+    passed_on = {node for node in frozen if not trained.isdisjoint(node.users)}
     activations = passed_on & weighted
     if len(passed_on) < 2 or len(activations) != 1:
         return passed_on
     (hidden,) = activations
-    position = {node: at for at, node in enumerate(graph.nodes)}
-    is_first = all(position[user] > position[hidden] for node in passed_on for user in node.users if user in trained)
-    if not is_first or not _is_text(source, hidden):
+    position = {node: index for index, node in enumerate(graph.nodes)}
+    readers = {user for node in passed_on for user in node.users} & trained
+    # The packed tensor is computed right after the activations, so no trained node may need it earlier.
+    is_in_time = all(position[reader] > position[hidden] for reader in readers)
+    if not is_in_time or not _is_text(source, hidden):
         return passed_on
     width = hidden.meta["val"].shape[2]
     with graph.inserting_before(hidden.next):
@@ -154,7 +167,8 @@ def _pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained
         is_late = position[node] > position[hidden]
         with graph.inserting_after(node if is_late else latest):
             copies[node] = graph.node_copy(node, lambda used: copies.get(used, used))
-        latest = latest if is_late else copies[node]
+        if not is_late:
+            latest = copies[node]
     for node in trained:
         for used in node.all_input_nodes:
             if used in copies:

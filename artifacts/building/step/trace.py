@@ -1,4 +1,9 @@
-"""Trace a training step into one graph of torch's core operators: forward pass, loss, gradient and parameter update."""
+"""Trace a training step into one graph of torch's core operators: forward pass, loss, gradient and parameter update.
+
+The step is a pure function. It takes all trained parameters as one flat vector, and returns the new vector, so any ONNX
+runtime can train. The same goes for the prediction. Both begin at the features, which the frozen backbone (the prefix)
+computes in a graph of its own. `files.py` converts the traced programs to ONNX.
+"""
 
 from __future__ import annotations
 
@@ -23,12 +28,13 @@ from torch.fx.experimental.symbolic_shapes import DimDynamic, ShapeEnv, Stateles
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
 from fedbus.artifacts import graph_names as names
-from fedbus.artifacts.building.outputs import Loss
+from fedbus.artifacts.building.losses import Loss
 from fedbus.artifacts.building.step.batch_norms import with_batch_statistics
 from fedbus.artifacts.building.step.decompositions import decompositions
 from fedbus.artifacts.building.step.loops import RecurrentLayersAsLoops
 from fedbus.artifacts.building.step.optimizers import UpdateInputs, apply_update
-from fedbus.artifacts.building.step.rewriting import simplify_graph, simplify_shapes
+from fedbus.artifacts.building.step.reshapes import simplify_shapes
+from fedbus.artifacts.building.step.rewriting import simplify_graph
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
 
 GRADIENT_SCALE = 1024.0
@@ -122,15 +128,22 @@ def trace_step(
     Its arguments are (features, targets, parameters, rate, state, step, anchor) and its results (loss, outputs,
     parameters, state), as ``graph_names.py`` describes them. Those that the optimizer does not need are left out.
     """
-    flat, rows = torch.zeros(layout.count), STATE_ROWS[options.optimizer]
-    optional = {names.STATE: torch.zeros(rows, len(flat)), names.STEP: torch.tensor(1.0)} if rows else {}
-    optional |= {names.ANCHOR: flat.clone()} if options.proximal else {}
+    flat = torch.zeros(layout.count)
+    rows = STATE_ROWS[options.optimizer]
+    # The keys are names of the graph's inputs, and also those of the fields of `UpdateInputs`.
+    optional = {}
+    if rows:
+        optional[names.STATE] = torch.zeros(rows, len(flat))
+        optional[names.STEP] = torch.tensor(1.0)
+    if options.proximal:
+        optional[names.ANCHOR] = flat.clone()
     frozen = frozen_tensors(model, layout)
     learned = layout.learned
     in_training = with_batch_statistics(model, layout.statistics) if layout.statistics else model
 
     def step(features: Tensor, targets: Tensor, parameters: Tensor, rate: Tensor, *rest: Tensor) -> tuple[Tensor, ...]:
-        extra, constants = rest[: len(rest) - len(frozen)], rest[len(rest) - len(frozen) :]
+        extra = rest[: len(optional)]
+        constants = rest[len(optional) :]
         tensors = {name: part.detach() for name, part in layout.tensors(parameters).items()}
         with_gradient = [part.requires_grad_() for name, part in tensors.items() if name not in layout.statistics]
         state = {**tensors, **dict(zip(frozen, constants, strict=True))}
@@ -142,14 +155,9 @@ def trace_step(
         )
         flat_gradient = torch.cat([gradient.reshape(-1) for gradient in gradients]) * (1 / GRADIENT_SCALE)
         inputs = UpdateInputs(parameters, rate, **dict(zip(optional, extra, strict=True)))
-        if statistics:
-            new_parameters, new_state = apply_update(inputs.first(learned), flat_gradient, options)
-            new_parameters = torch.cat([new_parameters, *(part.detach().reshape(-1) for part in statistics)])
-            if new_state is not None and inputs.state is not None:
-                new_state = torch.cat([new_state, inputs.state[:, learned:]], 1)
-        else:
-            new_parameters, new_state = apply_update(inputs, flat_gradient, options)
-        return (value.detach(), outputs.detach(), new_parameters) + (() if new_state is None else (new_state,))
+        new_parameters, new_state = _update(inputs, flat_gradient, statistics, learned, options)
+        returned = (value.detach(), outputs.detach(), new_parameters)
+        return returned if new_state is None else (*returned, new_state)
 
     inputs = (example, targets, flat, torch.tensor(0.1), *optional.values())
     table = {**decompositions(), **_EXACT_MASKS} if options.exact_masks else decompositions()
@@ -161,10 +169,25 @@ def trace_step(
         whole = _StepModule(graph, {**frozen, **constants})
         batched = {0: _batch_axis()}
         program = export(whole, inputs, dynamic_shapes={"given": (batched, batched, *(None for _ in inputs[2:]))})
-    given = [names.FEATURES, names.TARGETS, names.PARAMETERS, names.RATE, *optional]
-    returned = [names.LOSS, names.OUTPUTS, names.NEW_PARAMETERS, *([names.NEW_STATE] if rows else [])]
+    input_names = [names.FEATURES, names.TARGETS, names.PARAMETERS, names.RATE, *optional]
+    output_names = [names.LOSS, names.OUTPUTS, names.NEW_PARAMETERS]
+    if rows:
+        output_names.append(names.NEW_STATE)
     # The other constants are not part of the model, so the weights file does not contain them.
-    return Traced(program, given, returned, dict(zip(whole.names, frozen, strict=False)))
+    return Traced(program, input_names, output_names, dict(zip(whole.names, frozen, strict=False)))
+
+
+def _update(
+    inputs: UpdateInputs, gradient: Tensor, statistics: Sequence[Tensor], learned: int, options: BuildOptions
+) -> tuple[Tensor, Tensor | None]:
+    """Apply the optimizer to the first `learned` parameters, and replace the others by new running statistics."""
+    if not statistics:
+        return apply_update(inputs, gradient, options)
+    parameters, state = apply_update(inputs.first(learned), gradient, options)
+    parameters = torch.cat([parameters, *(part.detach().reshape(-1) for part in statistics)])
+    if state is not None and inputs.state is not None:
+        state = torch.cat([state, inputs.state[:, learned:]], 1)
+    return parameters, state
 
 
 def _lift_constants(graph: GraphModule) -> dict[str, Tensor]:
@@ -218,7 +241,8 @@ def _decompose(
 class _Prediction(torch.nn.Module):
     def __init__(self, model: GraphModule, layout: FlatLayout) -> None:
         super().__init__()
-        self.model, self.layout = model, layout
+        self.model = model
+        self.layout = layout
 
     def forward(self, features: Tensor, parameters: Tensor) -> Any:
         return torch.func.functional_call(self.model, self.layout.tensors(parameters), (features,))
@@ -244,7 +268,8 @@ def trace_prefix(model: GraphModule, example: Tensor) -> Traced:
 def frozen_tensors(model: GraphModule, layout: FlatLayout) -> dict[str, Tensor]:
     """Return the frozen parameters, buffers and constants that the graph uses, by name."""
     used = [str(node.target) for node in model.graph.find_nodes(op="get_attr")]
-    tensors = {name: value for name in dict.fromkeys(used) if isinstance(value := attrgetter(name)(model), Tensor)}
+    attributes = {name: attrgetter(name)(model) for name in used}
+    tensors = {name: value for name, value in attributes.items() if isinstance(value, Tensor)}
     return {name: value.detach() for name, value in tensors.items() if name not in layout.shapes}
 
 

@@ -25,9 +25,13 @@ from fedbus.artifacts.building.folder import path_of
 from fedbus.artifacts.building.step.parity_check import REDUCED_TOLERANCE
 from fedbus.artifacts.manifest import VIT_PREFIX
 
-PANEL, BLOCK = 16, 128
-_MAX_WEIGHT, _ZERO_POINT = 63, 64
-_WEIGHT_LENGTH, _ACTIVATION_LENGTH = 156, 200
+PANEL = 16
+BLOCK = 128
+_MAX_WEIGHT = 63
+_ZERO_POINT = 64
+_MAX_ACTIVATION = 127
+_WEIGHT_LENGTH = 156
+_ACTIVATION_LENGTH = 200
 """Largest Euclidean lengths of the 64 factors in a 16-bit sum, before rounding. See ``kernels/products.ts``."""
 _MATRICES = {
     "qkv": ("attention.q_proj", "attention.k_proj", "attention.v_proj"),
@@ -55,7 +59,8 @@ def write_vit(folder: Path, config: Mapping[str, Any], inputs: Tensor, features:
     except KeyError:
         # A part of the encoder is trained, or it has other layers than the usual ViT.
         return
-    if (features_of(tensors, config, inputs) - features).norm() <= REDUCED_TOLERANCE * features.norm():
+    error = (features_of(tensors, config, inputs) - features).norm()
+    if error <= REDUCED_TOLERANCE * features.norm():
         save_file({name: value.contiguous() for name, value in tensors.items()}, path_of(folder, VIT_PREFIX))
         # safetensors creates files that only their owner can read.
         path_of(folder, VIT_PREFIX).chmod(0o644)
@@ -77,6 +82,7 @@ def _converted(weights: Mapping[str, Tensor], layers: int) -> dict[str, Tensor]:
         return torch.stack([weights[f"vit.{name}.weight"], weights[f"vit.{name}.bias"]])
 
     patches = "vit.embeddings.patch_embeddings.projection"
+    # The class token and the bias of the patches are constants, so they are added to the position embeddings.
     positions = weights["vit.embeddings.position_embeddings"][0].clone()
     positions[0] += weights["vit.embeddings.cls_token"][0, 0]
     positions[1:] += weights[f"{patches}.bias"]
@@ -92,8 +98,10 @@ def _converted(weights: Mapping[str, Tensor], layers: int) -> dict[str, Tensor]:
             matrix = torch.cat([weights[f"vit.layers.{layer}.{part}.weight"] for part in parts])
             bias = torch.cat([weights[f"vit.layers.{layer}.{part}.bias"] for part in parts])
             if name == "up":
-                matrix, bias = _filled(matrix.T).T, _filled(bias)
-            tensors[f"{layer}.{name}"], tensors[f"{layer}.{name}.bias"] = to_panels(matrix), bias
+                matrix = _filled(matrix.T).T
+                bias = _filled(bias)
+            tensors[f"{layer}.{name}"] = to_panels(matrix)
+            tensors[f"{layer}.{name}.bias"] = bias
     return tensors
 
 
@@ -106,16 +114,22 @@ def _rounded(rows: Tensor, largest: int, length: int) -> tuple[Tensor, Tensor]:
     """Return rows as integers [..., blocks, 128] and scales [..., blocks, 1], within these limits."""
     blocks = _filled(rows).unflatten(-1, (-1, BLOCK))
     # Of every four inputs, the first two go into one sum, and the others into a second one.
-    lengths = blocks.square().unflatten(-1, (-1, 4)).sum(-2).unflatten(-1, (2, 2)).sum(-1).amax(-1).sqrt()
-    scales = torch.maximum(blocks.abs().amax(-1) / largest, lengths / length).clamp_min(1e-20)[..., None]
+    by_place_in_group = blocks.square().unflatten(-1, (-1, 4)).sum(-2)
+    by_sum = by_place_in_group.unflatten(-1, (2, 2)).sum(-1)
+    lengths = by_sum.amax(-1).sqrt()
+    peaks = blocks.abs().amax(-1)
+    scales = torch.maximum(peaks / largest, lengths / length).clamp_min(1e-20)[..., None]
     return (blocks / scales).round(), scales
 
 
 def to_panels(matrix: Tensor) -> Tensor:
     """Return a float32 matrix [outputs, inputs] as the file stores it."""
     integers, scales = _rounded(matrix.unflatten(0, (-1, PANEL)), _MAX_WEIGHT, _WEIGHT_LENGTH)
-    groups = (integers + _ZERO_POINT).to(torch.uint8).unflatten(-1, (-1, 4)).permute(0, 2, 3, 1, 4)
-    return torch.cat([groups.flatten(2), scales[..., 0].transpose(1, 2).contiguous().view(torch.uint8)], 2)
+    weights = (integers + _ZERO_POINT).to(torch.uint8).unflatten(-1, (-1, 4))
+    # From [panels, outputs, blocks, groups, 4] to [panels, blocks, groups, outputs, 4].
+    weight_bytes = weights.permute(0, 2, 3, 1, 4).flatten(2)
+    scale_bytes = scales[..., 0].transpose(1, 2).contiguous().view(torch.uint8)
+    return torch.cat([weight_bytes, scale_bytes], 2)
 
 
 def from_panels(panels: Tensor) -> tuple[Tensor, Tensor]:
@@ -133,11 +147,12 @@ def features_of(tensors: Mapping[str, Tensor], config: Mapping[str, Any], inputs
         return functional.layer_norm(rows, gain.shape, gain, offset, config["layer_norm_eps"])
 
     def linear(name: str, rows: Tensor) -> Tensor:
-        activations = torch.mul(*_rounded(rows, 127, _ACTIVATION_LENGTH))
+        activations = torch.mul(*_rounded(rows, _MAX_ACTIVATION, _ACTIVATION_LENGTH))
         matrix = torch.mul(*from_panels(tensors[name]))
         return functional.linear(activations.flatten(-2), matrix.flatten(-2), tensors[f"{name}.bias"])
 
     patches = functional.unfold(inputs, config["patch_size"], stride=config["patch_size"]).transpose(1, 2)
+    # A first row of zeros makes room for the class token.
     tokens = functional.pad(patches, (0, 0, 1, 0)) @ tensors["patches"].transpose(0, 1).flatten(1)
     tokens += tensors["positions"]
     for layer in range(config["num_hidden_layers"]):
@@ -145,5 +160,6 @@ def features_of(tensors: Mapping[str, Tensor], config: Mapping[str, Any], inputs
         queries, keys, values = qkv.unflatten(2, (3, config["num_attention_heads"], -1)).permute(2, 0, 3, 1, 4)
         mixed = functional.scaled_dot_product_attention(queries, keys, values)
         tokens += linear(f"{layer}.out", mixed.transpose(1, 2).flatten(2))
-        tokens += linear(f"{layer}.down", functional.gelu(linear(f"{layer}.up", norm(f"{layer}.mlp_norm", tokens))))
+        hidden = functional.gelu(linear(f"{layer}.up", norm(f"{layer}.mlp_norm", tokens)))
+        tokens += linear(f"{layer}.down", hidden)
     return norm("norm", tokens[:, 0])

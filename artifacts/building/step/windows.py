@@ -27,9 +27,12 @@ def extract_windows(
     For images [a, ..., b], the result is [a, values of the kernel, positions, b]. `positions` contains the number of
     positions along each axis between a and b. The axes a and b, such as batch and channels, stay as they are.
     """
-    ends = [(count - 1) * step + gap * (size - 1) + 1
-            for count, step, gap, size in zip(positions, stride, dilation, kernel, strict=True)]  # fmt: skip
-    after = [max(0, end - edge - extent) for end, edge, extent in zip(ends, padding, images.shape[1:-1], strict=True)]
+    # Behind the image, pad as far as the last window reaches.
+    after = []
+    for axis, extent in enumerate(images.shape[1:-1]):
+        last_start = (positions[axis] - 1) * stride[axis]
+        window = dilation[axis] * (kernel[axis] - 1) + 1
+        after.append(max(0, last_start + window - padding[axis] - extent))
     if any(padding) or any(after):
         # pad takes the widths of the last axis first.
         widths = zip(reversed(padding), reversed(after), strict=True)

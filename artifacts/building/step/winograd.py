@@ -3,6 +3,9 @@
 A convolution multiplies polynomials. Their values at six points determine the product, so a tile of 4 x 4 pixels and a
 kernel of 3 x 3 take 36 multiplications instead of 144 (Lavin and Gray 2016, arXiv 1509.09308).
 
+A tile is a square of the convolution's results, with `side` pixels along each axis. Its window is the 6 x 6 pixels of
+the input that it depends on. Tiles do not overlap, but their windows do.
+
 The forward pass stays a plain convolution. Rounding errors there would turn the exact zeros before a ReLU into small
 numbers of either sign, and so change which gradients pass.
 """
@@ -11,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import product
-from math import prod
+from math import ceil, prod
 
 import numpy as np
 import torch
@@ -24,7 +27,8 @@ from fedbus.artifacts.building.step.windows import extract_windows
 _POINTS = (0.0, 0.5**0.5, -(0.5**0.5), 2**0.5, -(2**0.5))
 """The points beside infinity. Their powers stay near 1, which keeps the rounding errors small, also in float16."""
 _WINDOW = len(_POINTS) + 1
-_FEWEST_CHANNELS, _FEWEST_PIXELS = 16, 7
+_FEWEST_CHANNELS = 16
+_FEWEST_PIXELS = 7
 """With fewer channels, or fewer pixels along an axis, the transformations take longer than they save."""
 
 
@@ -40,8 +44,9 @@ def saves_time(images: Tensor, weight: Tensor) -> bool:
 def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequence[int]) -> tuple[Tensor, Tensor]:
     """Return the gradients of images [n, channels, height, width] and weight, from that of the convolution's result."""
     outputs, channels, size, _ = weight.shape
-    side, points = _WINDOW + 1 - size, _WINDOW**2
-    tiles = [-(-extent // side) for extent in gradient.shape[2:]]
+    side = _WINDOW + 1 - size
+    points = _WINDOW**2
+    tiles = [ceil(extent / side) for extent in gradient.shape[2:]]
 
     def windows(values: Tensor, extent: int, edges: Sequence[int]) -> Tensor:
         """Return a window for each tile of the results, [pixels of a window, tiles * n * channels]."""
@@ -49,19 +54,25 @@ def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequenc
         pixels = values.reshape(-1, values.shape[2:].numel()).T.reshape(1, *values.shape[2:], -1)
         return extract_windows(pixels, (extent, extent), (side, side), edges, (1, 1), tiles).reshape(extent**2, -1)
 
-    tile_values, kernel_values = _on_both_axes(_powers(side)), _on_both_axes(_powers(size))
+    # 1. Evaluate each tile of the results' gradient at the points. Both gradients need these values.
+    tile_values = _on_both_axes(_powers(side))
+    kernel_values = _on_both_axes(_powers(size))
     interpolation = _on_both_axes(np.linalg.inv(_powers(_WINDOW)))
     results = (tile_values @ windows(gradient, side, (0, 0))).reshape(points, -1, outputs)
 
+    # 2. The gradient of the weight: at each point, multiply them by the transformed windows, and sum over all tiles.
     inputs = windows(images, _WINDOW, padding).reshape(points, -1, channels).transpose(1, 2).reshape(points, -1)
     products = torch.bmm((interpolation.T @ inputs).reshape(points, channels, -1), results)
     weight_gradient = (kernel_values.T @ products.reshape(points, -1)).reshape(size**2, channels, outputs)
 
+    # 3. The gradient of the images: multiply them by the kernel's values, interpolate each window, and add up the
+    # windows where they overlap. The padding adds the row of zeros that `_overlaps` uses for missing windows.
     kernels = (kernel_values @ weight.reshape(-1, size**2).T).reshape(points, outputs, channels)
     in_windows = pad(interpolation, (0, 0, 0, 1)) @ torch.bmm(results, kernels).reshape(points, -1)
     in_windows = in_windows.reshape((points + 1) * prod(tiles), -1)
     first, *others = (in_windows.index_select(0, rows) for rows in _overlaps(images.shape[2:], padding, tiles, side))
-    return sum(others, first).T.reshape(images.shape), weight_gradient.permute(2, 1, 0).reshape(weight.shape)
+    images_gradient = sum(others, first).T.reshape(images.shape)
+    return images_gradient, weight_gradient.permute(2, 1, 0).reshape(weight.shape)
 
 
 def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[int], side: int) -> Iterator[Tensor]:
@@ -70,13 +81,17 @@ def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[in
     A place is an index into [pixels of a window + 1, tiles]. The last of these rows is for a window that is not there.
     """
     nowhere = _WINDOW**2 * prod(tiles)
+    # The flat index has the axes [row in the window, column in the window, row of tiles, column of tiles].
+    pixel_strides = (_WINDOW * prod(tiles), prod(tiles))
+    tile_strides = (tiles[1], 1)
 
     def along(axis: int) -> Iterator[Tensor]:
+        """Yield this axis's part of the places: for the last window that covers a pixel, then for earlier ones."""
         pixels = np.arange(extents[axis]) + padding[axis]
-        for back in range(-(-_WINDOW // side)):
+        for back in range(ceil(_WINDOW / side)):
             tile = pixels // side - back
             within = pixels - tile * side
-            places = within * prod(tiles) + tile if axis else (within * _WINDOW * tiles[0] + tile) * tiles[1]
+            places = within * pixel_strides[axis] + tile * tile_strides[axis]
             exists = (tile >= 0) & (tile < tiles[axis]) & (within < _WINDOW)
             yield torch.tensor(np.where(exists, places, nowhere).tolist())
 
@@ -90,4 +105,5 @@ def _powers(count: int) -> NDArray[np.float64]:
 
 
 def _on_both_axes(matrix: NDArray[np.floating]) -> Tensor:
+    """Return the matrix that applies a transformation to both the rows and the columns of a flattened square."""
     return torch.tensor(np.kron(matrix, matrix).tolist())

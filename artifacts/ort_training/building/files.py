@@ -1,4 +1,8 @@
-"""Write the files of a Vision Transformer for onnxruntime's training build. `self_check.py` checks them."""
+"""Write the files of a Vision Transformer for onnxruntime's training build. `self_check.py` checks them.
+
+That build is the package onnxruntime-training, which derives gradients itself. If only the last layers are trained, the
+model is also written in two parts: the frozen prefix runs once for each example, and the suffix trains on its results.
+"""
 
 from __future__ import annotations
 
@@ -44,8 +48,10 @@ def write_training_files(
     If the mode trains only the last layers, also write separate files for the frozen backbone and the trained part.
     Return the result of `write_training_graphs`, and the description of this backbone.
     """
-    mode, smoothing = parse_mode(options.mode), options.label_smoothing
-    trainable = write_training_graphs(paths, export_forward(model, named, example, source=PIXELS), named, smoothing)
+    mode = parse_mode(options.mode)
+    smoothing = options.label_smoothing
+    whole = export_forward(model, named, example, source=PIXELS)
+    trainable = write_training_graphs(paths, whole, named, smoothing)
     backbone = None
     if mode.kind in ("head", "head-weight", "last"):
         prefix = FrozenPrefix(model, mode).eval()
@@ -55,7 +61,8 @@ def write_training_files(
         suffix = TrainableSuffix(model, mode).eval()
         used = {name: parameter for name, parameter in named.items() if suffix.uses(name)}
         forward = export_forward(suffix, used, activations, source=ACTIVATIONS)
-        if list(write_training_graphs(paths, forward, used, smoothing, suffix=True)) != list(trainable):
+        suffix_trainable = write_training_graphs(paths, forward, used, smoothing, suffix=True)
+        if list(suffix_trainable) != list(trainable):
             raise ExportError("the trained part stores its parameters in another order than the whole model")
         backbone = BackboneSpec(input=PIXELS, output=ACTIVATIONS, shape=tuple(activations.shape[1:]))
     optimizer = build_optimizer(
@@ -108,6 +115,9 @@ class TrainableSuffix(_VitPart):
 
     def uses(self, name: str) -> bool:
         """Return whether the parameter with this name is outside the frozen backbone."""
-        frozen = tuple(f"vit.layers.{number}." for number in range(self._first_trained or 0))
-        in_last_blocks = name.startswith(("vit.layers.", "vit.layernorm.")) and not name.startswith(frozen)
-        return name.startswith("classifier.") or (self._first_trained is not None and in_last_blocks)
+        if name.startswith("classifier."):
+            return True
+        if self._first_trained is None:
+            return False
+        frozen = tuple(f"vit.layers.{number}." for number in range(self._first_trained))
+        return name.startswith(("vit.layers.", "vit.layernorm.")) and not name.startswith(frozen)

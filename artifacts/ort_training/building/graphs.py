@@ -1,4 +1,8 @@
-"""Create the ONNX graphs for onnxruntime's training build: forward pass, gradient and optimizer."""
+"""Create the ONNX graphs that the training API of the package onnxruntime-training opens.
+
+It takes four files: an eval model with the forward pass and the loss, a training model that adds the gradient, a
+checkpoint with the parameters, and an optimizer model that updates them.
+"""
 
 from __future__ import annotations
 
@@ -143,18 +147,22 @@ def write_training_graphs(
     _add_loss(forward.graph, label_smoothing)
     forward = onnx.shape_inference.infer_shapes(forward)
     _move_parameters_to_inputs(forward.graph, trainable | frozen)
-    training_model, part = _training_model(forward, trainable), "suffix_" if suffix else ""
+    training_model = _training_model(forward, trainable)
+    part = "suffix_" if suffix else ""
     for role, graph in (("training_model", training_model), ("eval_model", forward)):
         graph.ir_version = min(graph.ir_version, IR_VERSION)
         onnx.save(graph, paths[part + role])
-    groups = ([tensors[name].SerializeToString() for name in tensors if name in names] for names in (trainable, frozen))
-    ort.save_checkpoint(*groups, os.fspath(paths[f"{part}checkpoint"]), False)
+    trainable_tensors = [tensor.SerializeToString() for name, tensor in tensors.items() if name in trainable]
+    frozen_tensors = [tensor.SerializeToString() for name, tensor in tensors.items() if name in frozen]
+    ort.save_checkpoint(trainable_tensors, frozen_tensors, os.fspath(paths[f"{part}checkpoint"]), False)
     # The parameter buffer of a session has the order of the training model's inputs, here and in the browser.
     order = [value.name for value in training_model.graph.input if value.name in trainable]
     return {name: numpy_helper.to_array(tensors[name]).astype(np.float32) for name in order}
 
 
 def _add_loss(graph: Any, smoothing: float) -> None:
+    """Add the labels as an input, and the mean cross-entropy with label smoothing as the first output."""
+
     def node(operator: str, inputs: list[str], *outputs: str, **attributes: Any) -> None:
         graph.node.append(helper.make_node(operator, inputs, outputs, name=outputs[0], **attributes))
 
@@ -202,7 +210,8 @@ def _accumulate_gradients(graph: Any, trainable: Set[str]) -> None:
         if f"{name}_grad" not in outputs:
             raise ExportError(f"{name} has no gradient")
         gradient = f"{name}_grad"
-        buffer, done = f"{gradient}.accumulation.buffer", f"{gradient}.accumulation.out"
+        buffer = f"{gradient}.accumulation.buffer"
+        done = f"{gradient}.accumulation.out"
         graph.input.append(type(outputs[gradient])(name=buffer, type=outputs[gradient].type))
         graph.node.append(
             helper.make_node(

@@ -36,11 +36,10 @@ def check_training_files(
     """
     whole = {role: path for role, path in paths.items() if role != "prefix_model"}
     initial = np.fromfile(paths[TRAINABLE], "<f4").astype(np.float32)
-    trainers = (NativeTrainer(manifest, files) for files in ((whole, paths) if manifest.prefix else (whole,)))
-    gradients, logits = zip(
-        *(check_artifacts(trainer, model, named, initial, options) for trainer in trainers), strict=True
-    )
-    return {"max_gradient_error": max(gradients), "max_logit_error": max(logits)}
+    variants = (whole, paths) if manifest.prefix else (whole,)
+    errors = [check_artifacts(NativeTrainer(manifest, files), model, named, initial, options) for files in variants]
+    gradient_errors, logit_errors = zip(*errors, strict=True)
+    return {"max_gradient_error": max(gradient_errors), "max_logit_error": max(logit_errors)}
 
 
 def check_artifacts(
@@ -64,12 +63,14 @@ def check_artifacts(
     _load(trainer.manifest, named, initial)
     with torch.no_grad():
         expected = model(torch.from_numpy(pixels[:2])).numpy()
-    logit = float(np.abs(trainer.predict(pixels[:2]) - expected).max() / max(np.abs(expected).max(), 1e-9))
+    logit_difference = np.abs(trainer.predict(pixels[:2]) - expected).max()
+    logit_error = float(logit_difference / max(np.abs(expected).max(), 1e-9))
 
     # LoRA's B is initially zero, which makes the gradient of A zero. With perturbed parameters, both have a gradient.
     perturbed = initial + np.float32(0.02) * generator.standard_normal(len(initial), dtype=np.float32)
     tensors = _load(trainer.manifest, named, perturbed)
-    logits, targets = model(torch.from_numpy(pixels)), torch.from_numpy(labels)
+    logits = model(torch.from_numpy(pixels))
+    targets = torch.from_numpy(labels)
     loss = torch.nn.functional.cross_entropy(logits, targets, label_smoothing=options.label_smoothing)
     expected = torch.cat([part.reshape(-1) for part in torch.autograd.grad(loss, tensors)]).double().numpy()
     # The change that one step of plain SGD makes to the parameters shows the trainer's gradient.
@@ -80,13 +81,13 @@ def check_artifacts(
     # Python's max would ignore a NaN.
     largest = float(np.max([np.linalg.norm(difference[tensor.span]) for tensor in trainer.manifest.trainable]))
     # Relative to the whole gradient, because that of some tensors is zero, such as the bias of attention's keys.
-    gradient = largest / max(float(np.linalg.norm(expected)), 1e-9)
-    if not (logit <= LOGIT_TOLERANCE and gradient <= GRADIENT_TOLERANCE):
+    gradient_error = largest / max(float(np.linalg.norm(expected)), 1e-9)
+    if not (logit_error <= LOGIT_TOLERANCE and gradient_error <= GRADIENT_TOLERANCE):
         raise SelfCheckError(
-            f"artifacts differ from torch: logits by {logit:.2g}, gradients by {gradient:.2g}",
+            f"artifacts differ from torch: logits by {logit_error:.2g}, gradients by {gradient_error:.2g}",
             hint="this is a bug in the export; report it with the model's configuration",
         )
-    return gradient, logit
+    return gradient_error, logit_error
 
 
 def _load(

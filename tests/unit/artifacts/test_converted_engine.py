@@ -15,7 +15,8 @@ from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.ort_training.converted import ConvertedEngine, replace_training_operators
+from fedbus.artifacts.ort_training.converted import ConvertedEngine
+from fedbus.artifacts.ort_training.standard_gradients import replace_training_operators
 from tests.unit.artifacts.conftest import ADAMW, Built
 
 RATE = 0.05

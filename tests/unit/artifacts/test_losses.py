@@ -8,7 +8,7 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from fedbus.artifacts.building.outputs import prepare_loss
+from fedbus.artifacts.building.losses import prepare_loss
 from fedbus.artifacts.errors import ExportError
 
 OUTPUTS = torch.tensor([[2.0, 0.5, 0.1], [0.3, 0.2, 1.0]])

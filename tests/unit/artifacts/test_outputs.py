@@ -11,7 +11,7 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.building.outputs import prepare_loss
+from fedbus.artifacts.building.losses import prepare_loss
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import ExportError

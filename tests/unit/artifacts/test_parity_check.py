@@ -10,7 +10,7 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.building.outputs import cross_entropy
+from fedbus.artifacts.building.losses import cross_entropy
 from fedbus.artifacts.building.step.parity_check import TOLERANCE, TorchSteps, check_parity
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine

@@ -11,9 +11,10 @@ import torch
 from torch import Tensor, nn
 
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.building.diagnosis import find_origin
-from fedbus.artifacts.building.outputs import cross_entropy
-from fedbus.artifacts.building.step.parity_check import TorchReference, largest
+from fedbus.artifacts.building.losses import cross_entropy
+from fedbus.artifacts.building.not_finite import find_origin
+from fedbus.artifacts.building.step.parity_check import largest
+from fedbus.artifacts.building.step.torch_reference import TorchReference
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import STEP

@@ -9,7 +9,7 @@ import torch
 from torch import Tensor, nn
 from torch.fx import GraphModule
 
-from fedbus.artifacts.building.outputs import cross_entropy
+from fedbus.artifacts.building.losses import cross_entropy
 from fedbus.artifacts.building.step.trace import FlatLayout, export_graph, trace_step
 from fedbus.artifacts.options import BuildOptions
 

@@ -15,7 +15,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
-from fedbus.artifacts.sources.text_models import MAX_CLASSES, is_language_model, load_language_model
+from fedbus.artifacts.sources.language_models import MAX_CLASSES, is_language_model, load_language_model
 from fedbus.data.tokens import BYTES
 from tests.conftest import BuiltOnce
 from tests.unit.artifacts.shared_builds import module_artifacts

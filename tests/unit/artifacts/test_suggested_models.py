@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import torch
 
-from fedbus.artifacts.building.build import check_outputs
+from fedbus.artifacts.building.model_checks import check_outputs
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_input import form_of
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec

@@ -14,7 +14,7 @@ from tokenizers import Tokenizer, models, pre_tokenizers, processors
 from transformers import BertConfig, BertModel, DistilBertConfig, DistilBertForSequenceClassification
 
 from fedbus.artifacts.building.build import Buildable, build_artifacts
-from fedbus.artifacts.building.step.files import split_model
+from fedbus.artifacts.building.step.model_parts import split_model
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.class_texts import class_texts
 from fedbus.artifacts.errors import ExportError

@@ -223,7 +223,7 @@ def test_a_step_sends_only_its_batches_to_the_device_and_waits_only_for_the_loss
 def test_the_graphs_share_their_frozen_weights_on_the_device() -> None:
     graphs = TorchEngine(*artifacts_in(DEFAULT_DIRECTORY), CPU)._graphs
     predict, step = (
-        {value.data_ptr() for value in graphs[role]._known.values() if value.nbytes > 4096}
+        {value.data_ptr() for value in graphs[role]._fixed.values() if value.nbytes > 4096}
         for role in ("predict", "step")
     )
     assert len(predict & step) >= 12

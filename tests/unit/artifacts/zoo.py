@@ -14,7 +14,7 @@ from torch import nn
 from fedbus.artifacts.building.build import Buildable
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
 from fedbus.artifacts.sources.image_classifier import load_base
-from fedbus.artifacts.sources.text_models import load_language_model
+from fedbus.artifacts.sources.language_models import load_language_model
 
 _TRANSFORMER = {"hidden_size": 32, "num_hidden_layers": 2, "num_attention_heads": 2, "intermediate_size": 64}
 _BLOCKS = {"hidden_sizes": [8, 16], "depths": [1, 1]}

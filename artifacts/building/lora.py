@@ -1,0 +1,74 @@
+"""Add LoRA matrices to a torch model with the library peft, for the training mode `lora:R`. `mode.size` is the rank."""
+
+from __future__ import annotations
+
+import re
+import warnings
+from collections.abc import Set
+
+import torch
+
+from fedbus.artifacts.building.trained_parameters import outside_base
+from fedbus.artifacts.errors import TrainModeError
+from fedbus.artifacts.options import LORA_SCALE, TrainMode
+
+
+def add_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str]) -> torch.nn.Module:
+    """Return the model with LoRA (Hu et al. 2021, arXiv 2106.09685).
+
+    The matrices are added outside the `head`, which is a set of parameter names.
+    """
+    # Imported here, because importing peft takes longer than building a small model, and only this mode needs it.
+    from peft import LoraConfig, get_peft_model
+
+    width = getattr(getattr(model, "config", None), "hidden_size", None)
+    if isinstance(width, int) and mode.size > width:
+        raise TrainModeError(f"the rank of {mode} exceeds the model's hidden size of {width}")
+    heads = sorted({name.rpartition(".")[0] for name in head})
+    lora = LoraConfig(
+        r=mode.size,
+        lora_alpha=int(LORA_SCALE * mode.size),
+        lora_dropout=0.0,
+        target_modules=_lora_targets(model, heads, mode.size),
+        # peft replaces these modules by trainable copies, and so every module whose name ends with one of these names.
+        # The modules of other models often have short names, such as `out` or `2`. They are trained in place.
+        modules_to_save=heads if outside_base(model) else [],
+    )
+    with torch.random.fork_rng(devices=[]), warnings.catch_warnings():
+        # peft reads a deprecated property of transformers, and warns about settings that it chooses itself.
+        warnings.simplefilter("ignore")
+        torch.manual_seed(seed)
+        adapted: torch.nn.Module = get_peft_model(model, lora)
+    for layer in adapted.modules():
+        wrapped = getattr(layer, "base_layer", None)
+        if isinstance(wrapped, torch.nn.Conv2d):
+            # MobileNet reads these attributes from its layers to compute TensorFlow's padding.
+            for name in ("kernel_size", "stride", "dilation"):
+                setattr(layer, name, getattr(wrapped, name))
+    return adapted
+
+
+def _lora_targets(model: torch.nn.Module, heads: list[str], rank: int) -> list[str] | str:
+    """Return the modules that get LoRA updates, as a list of the ends of their names or as a regular expression.
+
+    These are the layers `q_proj` and `v_proj` if the model has them, else peft's default for the model type, else the
+    linear and convolutional layers outside the head.
+    """
+    from peft.utils.constants import TRANSFORMERS_MODELS_TO_LORA_TARGET_MODULES_MAPPING as LORA_TARGETS
+
+    names = [name for name, _ in model.named_modules()]
+    if any(name.endswith(".q_proj") for name in names):
+        return ["q_proj", "v_proj"]
+    kind = getattr(getattr(model, "config", None), "model_type", None)
+    if kind in LORA_TARGETS:
+        return list(LORA_TARGETS[kind])
+    layers = []
+    for name, module in model.named_modules():
+        if not isinstance(module, torch.nn.Linear | torch.nn.Conv2d) or name in heads:
+            continue
+        # A grouped convolution divides the rank among its groups, so the rank must be a multiple of their number.
+        if rank % getattr(module, "groups", 1) == 0:
+            layers.append(name)
+    if not layers:
+        raise TrainModeError("the model has no layer outside its head that LoRA can adapt", hint="use full or head")
+    return "|".join(map(re.escape, layers))

@@ -1,0 +1,75 @@
+"""Choose the content of `preprocessor_config.json` for an image model that is exported in Hugging Face's layout.
+
+transformers must prepare images from these settings exactly as fedbus did for the training. The manifest of the
+artifacts records both how fedbus did it and, in `base`, the settings of the pretrained model that it started from.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_input import RESIZING_KEY, input_of
+from fedbus.data.errors import PreparationError
+from fedbus.data.image_format import Resizing
+from fedbus.data.image_processors import PLAIN_PROCESSOR, steps_of
+
+
+def processor_settings(manifest: ArtifactManifest) -> dict[str, Any]:
+    """Return the settings of an image processor that prepares images as in the training.
+
+    They are those of the base model if they have this result. Early versions of fedbus ignored some of them.
+    """
+    resizing = input_of(manifest).resizing
+    facts = manifest.images
+    size = {"height": facts.height, "width": facts.width}
+    original = manifest.base.get("processor")
+    if original and isinstance(original, dict):
+        for settings in (original, {**original, "size": size, "crop_size": size}):
+            if faithful := _if_faithful(settings, manifest, resizing):
+                return faithful
+    return {
+        "image_processor_type": PLAIN_PROCESSOR,
+        "do_resize": True,
+        **_size_settings(resizing, size),
+        "do_rescale": True,
+        "rescale_factor": 1 / 255,
+        "do_normalize": True,
+        "image_mean": list(facts.mean),
+        "image_std": list(facts.std),
+    }
+
+
+def _if_faithful(settings: Mapping[str, Any], manifest: ArtifactManifest, resizing: Resizing) -> dict[str, Any] | None:
+    """Return the settings with an explicit class of processor, or `None` unless they prepare images as in training."""
+    facts = manifest.images
+    config = manifest.base.get("config")
+    model_type = str(config.get("model_type", "")) if isinstance(config, dict) else ""
+    try:
+        steps = steps_of(settings, model_type, channels=facts.channels)
+    except PreparationError:
+        return None
+    resizes_alike = steps.size == (facts.height, facts.width) and steps.resizing == resizing
+    normalises_alike = steps.mean == facts.mean and steps.std == facts.std
+    # Early versions, which recorded no resizing, did not swap the channels.
+    ignored_swap = steps.swaps_channels and RESIZING_KEY not in manifest.base
+    if not resizes_alike or not normalises_alike or ignored_swap:
+        return None
+    # The processor can have another class than the settings name, and so other defaults.
+    kept = {key: value for key, value in settings.items() if key != "feature_extractor_type"}
+    return {**kept, "image_processor_type": steps.processor, "resample": resizing.resample}
+
+
+def _size_settings(resizing: Resizing, size: Mapping[str, int]) -> dict[str, Any]:
+    """Return the settings of `PLAIN_PROCESSOR` that resize and crop an image to this height and width."""
+    settings: dict[str, Any] = {"size": size}
+    if resizing.resample != Resizing.resample:
+        settings["resample"] = resizing.resample
+    if resizing.shortest_edge is not None:
+        settings["size"] = {"shortest_edge": resizing.shortest_edge}
+    elif resizing.whole is not None:
+        settings["size"] = dict(zip(("height", "width"), resizing.whole, strict=True))
+    if settings["size"] != size:
+        settings |= {"do_center_crop": True, "crop_size": size}
+    return settings
