@@ -7,7 +7,7 @@ import '../src/dashboard/style.css';
 import { App } from '../src/dashboard/app';
 import { ModelContext } from '../src/dashboard/context';
 import { type GatewayLink, Model } from '../src/dashboard/model';
-import { TaskPanel } from '../src/dashboard/pages/train';
+import { TaskPanel } from '../src/dashboard/parts/task_panel';
 import type { ClientView } from '../src/gateway/client';
 import { deviceFeatures } from '../src/objects/feature_cache';
 import { pageDemands } from '../src/tab/demands';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { describeClient } from '../../src/dashboard/pages/train';
+import { describeClient } from '../../src/dashboard/parts/task_panel';
 import type { ActiveTask, ClientView } from '../../src/gateway/client';
 
 const progress = {
