@@ -58,37 +58,50 @@ def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
 
 
 def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> tuple[SimulatedBus, Sequence[Stored]]:
-    """Simulate a baseline. Also return events with its models and the original users, to measure each of these."""
+    """Simulate a baseline, and return the simulation with the events from which to measure each user's accuracy.
+
+    These events have the users of the federated run and the models of the baseline.
+    """
+    # 1. Start the federated run, only to divide and label its examples.
     objects = MemoryObjects()
     bus = MemoryBus(EventLog(InOrder().clock), objects)
     started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated(), options.labels))
     events = list(bus.log)
     pooled = _pooled(started, events, objects)
-    only = {
+    # 2. Describe a run with one user. Its shard is empty, because the examples are passed as an option.
+    one_user = {
         "users": (UserShard(user=CENTRAL, shard=objects.add(b"", MEDIA_TYPE)),),
         "truth": None,
         "partition": CENTRAL,
     }
-    dataset = RunDataset.model_validate_json(objects.read(started.dataset)).model_copy(update=only)
+    dataset = RunDataset.model_validate_json(objects.read(started.dataset)).model_copy(update=one_user)
     stored = objects.add(dataset.model_dump_json().encode(), JSON_TYPE)
-    # With equal weights, the aggregator needs no bound for the number of examples.
-    alone = {"users": 1, "held_back": 0.0, "equal_weights": not run.config.fit}
-    config = run.config.model_copy(update=alone | {"images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER)})
+    changes = {
+        "users": 1,
+        "held_back": 0.0,
+        # With equal weights, the aggregator needs no bound for the number of examples.
+        "equal_weights": not run.config.fit,
+        "images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER),
+    }
+    config = run.config.model_copy(update=changes)
+    # 3. Simulate that run.
     sources = objects_of(started.model_copy(update={"dataset": stored}))
     copies = CopiedSources(objects, run.sources.artifacts, run.sources.code)
     simulated = simulate(name, config, sources, replace(options, pooled=pooled, predictions=False), copies)
-    models = [each for each in simulated.bus.log if isinstance(each.event.data, RoundPlanned | ModelPublished)]
+    models = [entry for entry in simulated.bus.log if isinstance(entry.event.data, RoundPlanned | ModelPublished)]
     return simulated, [*events, *models]
 
 
 def _pooled(started: RunStarted, events: Sequence[Stored], objects: MemoryObjects) -> DecodedDataset:
     """Return the examples that the users train on, with their labels."""
-    parts, labels = [], list[int]()
+    parts = []
+    labels: list[int] = []
     for stored in events:
-        if isinstance(data := stored.event.data, ImagesLabelled):
-            trained = {
-                at: label for at, label in enumerate(with_task_labels(started, data).labels) if label is not None
-            }
-            parts.append(decode_examples(objects.read(data.shard), None)[0][list(trained)])
-            labels += trained.values()
+        data = stored.event.data
+        if isinstance(data, ImagesLabelled):
+            task_labels = with_task_labels(started, data).labels
+            labels_by_row = {row: label for row, label in enumerate(task_labels) if label is not None}
+            examples, _ = decode_examples(objects.read(data.shard), None)
+            parts.append(examples[list(labels_by_row)])
+            labels += labels_by_row.values()
     return DecodedDataset(np.concatenate(parts), np.array(labels, np.int64))

@@ -1,4 +1,8 @@
-"""Send the runs of an experiment to a cluster, and write the recordings that come back."""
+"""Simulate the runs of an experiment on a Dask cluster, each as one job.
+
+The workers share no files with this machine. So a job carries the run's files (``Parcels``), its strategy and its
+labels, and returns the recording, which this process then writes.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy,
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import run_name
 from fedbus.agents.tools.experiments.runner import STOP_CHECK_S, Step, problem_of, record
-from fedbus.agents.tools.experiments.scores import users_file
+from fedbus.agents.tools.experiments.user_scores import users_file
 from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.cluster.connection import Cluster
@@ -31,53 +35,65 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.process.files import temporary_folder, write_atomically
 from fedbus.bus.schemas.payload import Payload
 
+_News = Step | str | Future[Any]
+"""A run's latest score, the reason why it could not start, or its ended job."""
+
 
 class ClusterRunner:
     """A ``Runner`` that gives each run one place on a cluster."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster, self._paths = cluster, dict[str, Path]()
-        self._news = queue.SimpleQueue[tuple[PlannedRun, Step | str | Future[Any]]]()
+        self._cluster = cluster
+        self._paths: dict[str, Path] = {}
+        """The file for the recording of each run that is on the cluster, by the run's digest."""
+        self._news = queue.SimpleQueue[tuple[PlannedRun, _News]]()
 
     def share(self, waiting: int) -> int:
         """Return 1 if a place is free, and else 0."""
-        return int(len(self._paths) < self._cluster.places)
+        return 1 if len(self._paths) < self._cluster.places else 0
 
     def start(self, run: PlannedRun, path: Path, workers: int) -> None:
         """Send a run with its files, its strategy and its labels."""
-        parcels, files = Parcels(), dict[str, Path]()
+        parcels = Parcels()
+        files: dict[str, Path] = {}
 
         def pack(name: str) -> str:
             if Path(name).is_file():
                 files[name] = parcels.file(Path(name))
             return name
 
-        def tell(news: Step | str | Future[Any]) -> None:
+        def report(news: _News) -> None:
             self._news.put((run, news))
 
         with_files(run.devices, pack)
-        there = replace(run, sources=parcels.sources(run.sources))
+        remote_run = replace(run, sources=parcels.sources(run.sources))
         try:
             options = SimulationOptions(1, labels=_labels_of(run), files=files)
         except FedbusError as error:
-            tell(problem_of(error))
+            report(problem_of(error))
             return
         strategy = type(create_strategy(run.config.strategy, run.config.strategy_settings))
         # Pydantic keeps the variables of a function that defines a class, and they would travel with it.
         strategy.__pydantic_parent_namespace__ = None
         self._paths[run.digest] = path
-        job = pickled(partial(_simulate, there, path.name, options, strategy), "the strategy")
-        self._cluster.submit(job, parcels, run.speed.device, tell).add_done_callback(tell)
+        job = pickled(partial(_simulate, remote_run, path.name, options, strategy), "the strategy")
+        self._cluster.submit(job, parcels, run.speed.device, report).add_done_callback(report)
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
         """Wait for the next news of a run, and yield it."""
         with contextlib.suppress(queue.Empty):
             run, news = self._news.get(timeout=STOP_CHECK_S)
-            yield run, _write(news, self._paths.pop(run.digest)) if isinstance(news, Future) else news
+            if isinstance(news, Future):
+                yield run, _write(news, self._paths.pop(run.digest))
+            else:
+                yield run, news
 
 
 def _labels_of(run: PlannedRun) -> list[Payload]:
-    """Return the events of a labeller that needs this machine's files or API key. Its cache pays for a photo once."""
+    """Label a run's examples on this machine, and return the events that follow the run's start.
+
+    A labeller needs this machine's files or API key, and the cache here ensures that each photo is paid for only once.
+    """
     if run.config.labelling.provider == "truth":
         return []
     bus = MemoryBus(EventLog(InOrder().clock), MemoryObjects())
@@ -89,6 +105,7 @@ def _simulate(
     run: PlannedRun, name: str, options: SimulationOptions, strategy: type[AnyStrategy], report: Callable[[Step], None]
 ) -> dict[str, bytes]:
     """Simulate a run on a worker, and return its files. Raise WorkerFailedError if it fails."""
+    # This registers the class under the name that the run's settings use.
     name_of(strategy, run.config.strategy)
     with temporary_folder("run") as folder:
         if problem := record(run, folder / name, options, report):
@@ -97,6 +114,7 @@ def _simulate(
 
 
 def _write(ended: Future[Any], recording: Path) -> str:
+    """Write the files of an ended job. Return why the run failed, or an empty text."""
     try:
         files = ended.result()
     except ClusterError:

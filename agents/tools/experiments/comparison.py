@@ -1,4 +1,8 @@
-"""Compare two methods over the same seeds."""
+"""Compare two methods, A and B, over the same seeds, for ``fedbus compare`` and its Python function.
+
+Each method is a ``Side`` with one run for each seed. The two runs with the same seed form a pair, and the verdict rests
+on the differences within the pairs (``paired.py``). A central baseline trains on all examples in one place.
+"""
 
 from __future__ import annotations
 
@@ -15,23 +19,23 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.schemas.setting_list import Settings, file_names, flat
-from fedbus.agents.runtime.run_control.data_defaults import manifest_in
+from fedbus.agents.core.schemas.setting_list import Settings
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
+from fedbus.agents.tools.experiments.captions import notes_on, stall_notes
 from fedbus.agents.tools.experiments.measures import BEST, FINAL, POINTS, USERS, RunMeasure, Unit
 from fedbus.agents.tools.experiments.paired import PairedDifference, paired_difference
 from fedbus.agents.tools.experiments.paired_text import column_texts, interval_text, verdict_text
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.plotted import Method
-from fedbus.agents.tools.experiments.scores import RunScores, comparable, size_of, values_of
-from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class, notes_on, stall_notes
+from fedbus.agents.tools.experiments.run_scores import RunScores, comparable, values_of
+from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class
+from fedbus.agents.tools.experiments.side_checks import OTHER_EXAMPLES, check_sides
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
-from fedbus.agents.tools.experiments.sweep_file import label_of, seeds_of
+from fedbus.agents.tools.experiments.sweep_file import seeds_of
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import PreparationListener
 
-_OTHER_EXAMPLES = "A and B are evaluated on different examples, so their results cannot be compared"
 MIXED_BEST = (
     "An earlier version of fedbus recorded some of the runs. It measured the best accuracy on the examples that chose "
     "the round, which makes these runs look better. Compare the metric final instead."
@@ -44,6 +48,15 @@ class Pair(NamedTuple):
     seed: int
     first: RunScores
     second: RunScores
+
+
+class SeedResult(NamedTuple):
+    """The measure of A and of B with one seed, and the difference B minus A."""
+
+    seed: int
+    first: float
+    second: float
+    change: float
 
 
 @dataclass(frozen=True)
@@ -71,9 +84,14 @@ class MethodComparison:
     @cached_property
     def _by_seed(self) -> list[dict[int, RunScores]]:
         """The finished runs of each side by seed, with scores from the same held-out examples."""
-        known = [side.scores_by_seed(self.scores) for side in self.sides]
-        runs = comparable({(at, seed): run for at, side in enumerate(known) for seed, run in side.items()})
-        return [{seed: runs[at, seed] for seed in side} for at, side in enumerate(known)]
+        all_runs = {}
+        for index, side in enumerate(self.sides):
+            for seed, run in side.scores_by_seed(self.scores).items():
+                all_runs[index, seed] = run
+        by_side: list[dict[int, RunScores]] = [{} for _ in self.sides]
+        for (index, seed), run in comparable(all_runs).items():
+            by_side[index][seed] = run
+        return by_side
 
     @property
     def methods(self) -> list[Method]:
@@ -81,7 +99,7 @@ class MethodComparison:
         names = [side.name for side in self.sides]
         if names[0] == names[1]:
             names[:2] = f"A: {names[0]}", f"B: {names[1]}"
-        return list(map(Method, names, ([*side.values()] for side in self._by_seed)))
+        return [Method(name, list(runs.values())) for name, runs in zip(names, self._by_seed, strict=True)]
 
     @property
     def earlier_folders(self) -> list[Path]:
@@ -91,12 +109,14 @@ class MethodComparison:
     @property
     def runs(self) -> list[PlannedRun]:
         """The runs to simulate. Both methods take turns, so that an early end leaves complete pairs."""
-        both = itertools.zip_longest(*(side.runs for side in self.sides))
-        return [run for pair in both for run in pair if run is not None]
+        turns = itertools.zip_longest(*(side.runs for side in self.sides))
+        return [run for run in itertools.chain.from_iterable(turns) if run is not None]
 
     @cached_property
     def pairs(self) -> list[Pair]:
-        """The seeds with which both methods have finished and have the measure, in order. The results need one.
+        """The seeds with which both methods have finished and have the measure, in order.
+
+        The results below need at least one pair.
 
         Raises:
             RunFileError: the runs have different metrics or numbers of held-out examples.
@@ -104,7 +124,7 @@ class MethodComparison:
         a, b, *_ = self._by_seed
         pairs = [Pair(seed, a[seed], b[seed]) for seed in sorted(a.keys() & b.keys())]
         if any((one.task_type, one.held_out) != (other.task_type, other.held_out) for _, one, other in pairs):
-            raise RunFileError(_OTHER_EXAMPLES)
+            raise RunFileError(OTHER_EXAMPLES)
         return [pair for pair in pairs if None not in (pair.first.of(self.measure), pair.second.of(self.measure))]
 
     @property
@@ -139,12 +159,22 @@ class MethodComparison:
         return [scores for pair in self.pairs for scores in (pair.first, pair.second)]
 
     @property
+    def _runs_of_a(self) -> list[RunScores]:
+        return [pair.first for pair in self.pairs]
+
+    @property
+    def _runs_of_b(self) -> list[RunScores]:
+        return [pair.second for pair in self.pairs]
+
+    @property
     def missed(self) -> str:
         """A text that counts the seeds with which A and B never reached the target. It is empty if all did."""
-        a, b = (values_of(self.finished[at::2], self.measure).count(math.inf) for at in (0, 1))
-        return (
-            f"A missed the target with {a} of {number_of(len(self.pairs), 'seeds')}, and B with {b}" if a or b else ""
-        )
+        misses_of_a = values_of(self._runs_of_a, self.measure).count(math.inf)
+        misses_of_b = values_of(self._runs_of_b, self.measure).count(math.inf)
+        if not misses_of_a and not misses_of_b:
+            return ""
+        seeds = number_of(len(self.pairs), "seeds")
+        return f"A missed the target with {misses_of_a} of {seeds}, and B with {misses_of_b}"
 
     @cached_property
     def difference(self) -> PairedDifference:
@@ -152,7 +182,7 @@ class MethodComparison:
         if self.missed:
             return PairedDifference(len(self.pairs), math.nan, math.nan)
         rows = self.values()
-        return paired_difference([first for _, first, _, _ in rows], [second for _, _, second, _ in rows])
+        return paired_difference([row.first for row in rows], [row.second for row in rows])
 
     @property
     def verdict(self) -> str:
@@ -164,14 +194,18 @@ class MethodComparison:
     @property
     def _worth_detecting(self) -> float:
         """The unit's usual difference, or about the weight of one held-out example if that is more."""
-        run, criterion = self.finished[0], self.measure.criterion
+        run = self.finished[0]
+        criterion = self.measure.criterion
         if self.unit is not POINTS or self.measure == USERS:
             return self.unit.detect
-        examples = run.classes.get(criterion.class_name, run.held_out)
+        examples: float = run.classes.get(criterion.class_name, run.held_out)
         if criterion.measure in CLASS_MEASURES and not criterion.class_name and run.classes:
-            counts = [*filter(None, run.classes.values())]
+            # In a mean over the classes, an example of the smallest class weighs the most.
+            counts = [count for count in run.classes.values() if count]
             examples = min(counts) * len(counts)
-        return max(self.unit.detect, 1 / max(1, examples / (2 if run.is_on_half(self.measure) else 1)))
+        if run.is_on_half(self.measure):
+            examples /= 2
+        return max(self.unit.detect, 1 / max(1, examples))
 
     @property
     def interval(self) -> str:
@@ -180,11 +214,12 @@ class MethodComparison:
 
     @property
     def notes(self) -> list[str]:
-        """What a reader of the result has to know."""
+        """Sentences that warn of ways to misread the result."""
         notes = []
         has_personal = any(scores.has_personal for scores in self.finished)
-        digests = [[run.digest for run in side.runs] for side in (self.first, self.second)]
-        if digests[0] and digests[0] == digests[1]:
+        digests_of_a = [run.digest for run in self.first.runs]
+        digests_of_b = [run.digest for run in self.second.runs]
+        if digests_of_a and digests_of_a == digests_of_b:
             notes.append("A and B have the same settings.")
         elif all(pair.first.model == pair.second.model for pair in self.pairs):
             shared = "shared " if has_personal else ""
@@ -192,39 +227,42 @@ class MethodComparison:
         is_central = any(scores.is_central for scores in self.finished)
         if not is_central and any(pair.first.dataset != pair.second.dataset for pair in self.pairs):
             notes.append("A and B train on different examples, so the same seed does not make their results similar.")
-        if self.measure == BEST and len({each.is_on_half(BEST) for each in self.finished}) > 1:
+        if self.measure == BEST and len({run.is_on_half(BEST) for run in self.finished}) > 1:
             notes.append(MIXED_BEST)
         if self.measure != USERS and has_personal:
             notes.append("The results are those of the shared model, not of the users' personal models.")
-        if self.measure == FINAL and (rare := for_rare_class(self.finished)):
+        rare = for_rare_class(self.finished) if self.measure == FINAL else []
+        if rare:
             notes.append(f"A rare class hardly affects the accuracy. See the metric {rare[0].criterion}.")
-        stalled = stall_notes([("A", self.finished[::2]), ("B", self.finished[1::2])])
+        stalled = stall_notes([("A", self._runs_of_a), ("B", self._runs_of_b)])
         return notes + [f"Note: {note}." for note in (*notes_on([self.measure], self.finished), *stalled)]
 
-    def values(self) -> list[tuple[int, float, float, float]]:
-        """Return a row for each seed: the seed, both results, and the difference B minus A."""
+    def values(self) -> list[SeedResult]:
+        """Return a row for each pair."""
         rows = []
         for pair in self.pairs:
-            first, second = pair.first.of(self.measure), pair.second.of(self.measure)
+            first = pair.first.of(self.measure)
+            second = pair.second.of(self.measure)
             assert first is not None
             assert second is not None
-            rows.append((pair.seed, first, second, second - first))
+            rows.append(SeedResult(pair.seed, first, second, second - first))
         return rows
 
     def central_values(self) -> list[tuple[float | None, ...]]:
         """Return the result of each baseline, for each row of ``values``."""
-        known = self._by_seed[2:]
-        return [
-            tuple(run.of(self.measure) if (run := by.get(seed)) else None for by in known) for seed, *_ in self.pairs
-        ]
+        _, _, *baselines = self._by_seed
+        rows = []
+        for pair in self.pairs:
+            runs = [baseline.get(pair.seed) for baseline in baselines]
+            rows.append(tuple(run.of(self.measure) if run else None for run in runs))
+        return rows
 
     @property
     def central_means(self) -> list[str]:
         """A line with the means of A, B and the baselines, if there are baselines."""
-        columns = [values_of(self.finished[at::2], self.measure) for at in (0, 1)]
-        columns += [
-            [value for value in column if value is not None] for column in zip(*self.central_values(), strict=True)
-        ]
+        columns = [values_of(self._runs_of_a, self.measure), values_of(self._runs_of_b, self.measure)]
+        for column in zip(*self.central_values(), strict=True):
+            columns.append([value for value in column if value is not None])
         names = ("A", "B", *(side.name for side in self.baselines))
         means = [
             f"{name} {self.measure.text(statistics.fmean(values), self.metric)}"
@@ -237,11 +275,14 @@ class MethodComparison:
         """Return the rows of ``values`` and ``central_values`` for people."""
         text = partial(self.measure.text, metric=self.metric)
         rows = self.values()
-        changes = iter(column_texts([change for *_, change in rows if math.isfinite(change)], self.unit))
-        return [
-            (str(seed), text(a), text(b), next(changes) if math.isfinite(change) else NONE, *map(text, central))
-            for (seed, a, b, change), central in zip(rows, self.central_values(), strict=True)
-        ]
+        # The differences are formatted together, so that they get the same decimal places.
+        finite_changes = [row.change for row in rows if math.isfinite(row.change)]
+        change_texts = iter(column_texts(finite_changes, self.unit))
+        texts = []
+        for row, central in zip(rows, self.central_values(), strict=True):
+            change = next(change_texts) if math.isfinite(row.change) else NONE
+            texts.append((str(row.seed), text(row.first), text(row.second), change, *map(text, central)))
+        return texts
 
 
 def plan_comparison(
@@ -273,69 +314,15 @@ def plan_comparison(
     if differences := check_sides(*sides):
         listener.note(differences)
     measure = choose_measure(measures, [side.all_runs for side in sides], listener.note)
-    return MethodComparison(*sides, measure, baselines=_baselines(*sides) if central and CENTRAL not in methods else ())
+    if central and CENTRAL not in methods:
+        return MethodComparison(*sides, measure, baselines=_baselines(*sides))
+    return MethodComparison(*sides, measure)
 
 
 def _baselines(first: Side, second: Side) -> tuple[Side, ...]:
-    a, b = first.central(), second.central()
-    if a.runs[0].digest == b.runs[0].digest:
-        return (a,)
+    """Return one central baseline if the methods differ only in federated settings, and else one for each."""
+    of_first = first.central()
+    of_second = second.central()
+    if of_first.runs[0].digest == of_second.runs[0].digest:
+        return (of_first,)
     return first.central(f"{CENTRAL} of A"), second.central(f"{CENTRAL} of B")
-
-
-def check_sides(first: Side, second: Side) -> str:
-    """Check that both methods are evaluated on the same examples, as far as it is known before the start.
-
-    Return a sentence if they differ in more than one setting. If one of them has finished, it is about the numbers of
-    users, examples and rounds.
-
-    Raises:
-        RunFileError: they are not.
-    """
-    if first.runs and second.runs:
-        is_same = same_evaluation(first.runs[0], second.runs[0])
-    else:
-        (kind, size), (other_kind, other_size) = _evaluation(first), _evaluation(second)
-        is_same = kind == other_kind and (size == other_size or 0 in (size, other_size))
-    if not is_same:
-        raise RunFileError(_OTHER_EXAMPLES, hint="use the same held_out under [sources]")
-    if first.runs and second.runs:
-        if first.runs[0].is_central or second.runs[0].is_central:
-            return ""
-        if first.runs[0].config.fit or second.runs[0].config.fit:
-            return "The interval covers the seeds, and not the choice of the held-out examples."
-        return _differences(first.runs[0], second.runs[0])
-    if any(run.is_central for side in (first, second) for run in side.finished.values()):
-        return ""
-    sizes = [_size(side) for side in (first, second)]
-    return "" if sizes[0] == sizes[1] else f"A has {sizes[0]}, and B has {sizes[1]}."
-
-
-def _differences(first: PlannedRun, second: PlannedRun) -> str:
-    """Name the settings that differ, if there are several. A run file has other defaults than the command line."""
-    a, b = (
-        dict(flat({**file_names(run.config.model_dump(mode="json")), "sources.partition": run.sources.partition}))
-        for run in (first, second)
-    )
-    values = {name: (a.get(name), b.get(name)) for name in a | b if a.get(name) != b.get(name)}
-    texts = {name: ["none" if value is None else label_of(value) for value in both] for name, both in values.items()}
-    shown = ", ".join(f"{name} ({' and '.join(both)})" for name, both in texts.items())
-    return f"A and B differ in {shown}." if len(texts) > 1 else ""
-
-
-def _evaluation(side: Side) -> tuple[str, int]:
-    """Return the task type of a side, and the number of held-out examples or 0 if only own code knows it."""
-    if side.runs:
-        run = side.runs[0]
-        return run.config.kind, sum(len(manifest_in(folder).images) for folder in run.sources.datasets[1:])
-    scores = next(iter(side.finished.values()))
-    return scores.task_type, scores.held_out
-
-
-def _size(side: Side) -> str:
-    """Return how much the runs of a side train."""
-    size = size_of(side.runs[0].config) if side.runs else next(iter(side.finished.values())).size
-    users, examples, rounds = (
-        number_of(count, things) for count, things in zip(size, ("users", "examples", "rounds"), strict=True)
-    )
-    return f"{users}{f' with {examples} each' * bool(size[1])} and {rounds}"

@@ -1,4 +1,8 @@
-"""Serve the dashboard for the folder of a sweep, in a separate process and for this machine only."""
+"""Serve the dashboard for the folder of a sweep, in a separate process and for this machine only.
+
+The page is the viewer of recordings, a single HTML file. It polls the sweep's state file, and fetches the recording of
+a run when the user opens it.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +24,9 @@ from starlette.routing import Route
 
 from fedbus.agents.runtime.web import Listener, listening, serving
 from fedbus.agents.tools.analysis.report.write import VIEWER
-from fedbus.agents.tools.experiments.execution import end_child, start_child
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.state_file import STATE
+from fedbus.agents.tools.experiments.subprocesses import end_child, start_child
 from fedbus.agents.tools.system.chromium import PageMissingError
 
 HOST = "127.0.0.1"
@@ -107,7 +111,8 @@ def dashboard_of(folder: Path) -> Iterator[str]:
 
 def _serve(folder: Path, page: str, listener: Listener) -> None:
     async def until_terminated() -> None:
-        ending, terminated = asyncio.Event(), asyncio.Event()
+        ending = asyncio.Event()
+        terminated = asyncio.Event()
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
         async with serving(application(folder, page, ending), listener, stop=ending):
             await terminated.wait()

@@ -1,4 +1,4 @@
-"""The measures by which experiments compare runs: the grammar of ``--metric``, and their names and units.
+"""Define the measures by which experiments compare runs, which users choose with ``--metric``.
 
 A measure is ``[final-|best-|late-]SCORE``, ``users``, or ``COST[-until-[SCORE=]VALUE]``. A score is a ``Criterion``,
 and accuracy if it is left out. A cost is ``rounds``, ``megabytes`` or ``seconds``.
@@ -40,7 +40,8 @@ class Unit(NamedTuple):
     detect: float
 
 
-POINTS, PLAIN = Unit(100, 1, " points", 0.005), Unit(1, 3, "", 0.01)
+POINTS = Unit(factor=100, digits=1, suffix=" points", detect=0.005)
+PLAIN = Unit(factor=1, digits=3, suffix="", detect=0.01)
 COSTS = {"rounds": Unit(1, 1, " rounds", 1), "megabytes": Unit(1, 2, " MB", 1), "seconds": Unit(1, 1, " s", 1)}
 
 
@@ -63,10 +64,14 @@ class RunMeasure(NamedTuple):
         try:
             if not dash and kind in (*MOMENTS, *COSTS, "users"):
                 return cls(kind)
-            if kind not in COSTS or not rest.startswith("until-"):
-                return cls(kind, Criterion.parse(rest)) if kind in MOMENTS else cls("final", Criterion.parse(text))
+            if kind in MOMENTS:
+                return cls(kind, Criterion.parse(rest))
+            has_target = kind in COSTS and rest.startswith("until-")
+            if not has_target:
+                return cls("final", Criterion.parse(text))
             score, _, value = rest.removeprefix("until-").rpartition("=")
-            criterion, target = Criterion.parse(score or DEFAULT_CRITERION), float(value)
+            criterion = Criterion.parse(score or DEFAULT_CRITERION)
+            target = float(value)
         except ValueError:
             raise RunFileError(f"metric is the name of a result, not {text!r}", hint=f"use {FORMS}") from None
         if not 0 <= target < math.inf or (criterion.is_at_most_one and target > 1):
@@ -95,31 +100,38 @@ class RunMeasure(NamedTuple):
         """Return its name in files for programs, such as ``final_recall:fraud`` or ``rounds_until_accuracy_0.8``."""
         if self.kind not in COSTS:
             return f"{self.kind}_{self.criterion.metric(metric).key}"
-        return (
-            f"total_{self.kind}"
-            if self.target is None
-            else f"{self.kind}_until_{self.criterion.metric(metric).key}_{self.target}"
-        )
+        if self.target is None:
+            return f"total_{self.kind}"
+        return f"{self.kind}_until_{self.criterion.metric(metric).key}_{self.target}"
 
     def unit(self, metric: Measure) -> Unit:
         """Return the unit of its differences."""
-        return COSTS.get(self.kind) or (POINTS if self.criterion.metric(metric).is_percentage else PLAIN)
+        if self.kind in COSTS:
+            return COSTS[self.kind]
+        return POINTS if self.criterion.metric(metric).is_percentage else PLAIN
 
     def number_texts(self, values: Sequence[float], metric: Measure) -> list[str]:
         """Format finite values without their unit. A cost below 0.1 keeps two significant digits of the first value."""
-        factor, digits, *_ = self.unit(metric)
+        unit = self.unit(metric)
+        digits = unit.digits
         if self.kind in COSTS and values[0] > 0:
             digits = max(digits, 1 - math.floor(math.log10(values[0])))
-        return [f"{factor * value:.{digits}f}" for value in values]
+        return [f"{unit.factor * value:.{digits}f}" for value in values]
 
     def text(self, value: float | None, metric: Measure) -> str:
         """Format a value, such as "74.2%". An infinite cost is that of a target which the run never reached."""
-        if value is None or math.isinf(value):
-            return NONE if value is None else "never"
-        return self.number_texts([value], metric)[0] + ("%" if self.unit(metric) is POINTS else "")
+        if value is None:
+            return NONE
+        if math.isinf(value):
+            return "never"
+        (number,) = self.number_texts([value], metric)
+        return f"{number}%" if self.unit(metric) is POINTS else number
 
 
-FINAL, BEST, LATE, USERS = (RunMeasure(kind) for kind in (*MOMENTS, "users"))
+FINAL = RunMeasure("final")
+BEST = RunMeasure("best")
+LATE = RunMeasure("late")
+USERS = RunMeasure("users")
 LOSS = RunMeasure("final", Criterion("loss"))
 BASIC_MEASURES = {"final": FINAL, "best": BEST, "loss": LOSS, "late": LATE, "users": USERS}
 """The measures that the first columns of the CSV files and the dashboard have, by name."""
@@ -129,5 +141,7 @@ Metrics = str | Sequence[str] | None
 
 def measures_of(names: Metrics) -> tuple[RunMeasure, ...]:
     """Return the measures with these names, each once. Raise RunFileError if one is unknown."""
-    listed = [] if names is None else names if isinstance(names, list | tuple) else [names]
+    if names is None:
+        return ()
+    listed = names if isinstance(names, list | tuple) else [names]
     return tuple(dict.fromkeys(RunMeasure.parse(str(name)) for name in listed))

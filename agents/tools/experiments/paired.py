@@ -54,15 +54,21 @@ def pairs_to_detect(difference: float, deviation: float) -> int | None:
 
     Return None if even ``MAX_PAIRS`` would not show it.
     """
-    low, high = 2, 3
-    while detectable(deviation, high) > difference:
-        low, high = high, 2 * high
-        if low > MAX_PAIRS:
+    too_few = MIN_PAIRS - 1
+    enough = MIN_PAIRS
+    # Double the number until it is enough, and then bisect.
+    while detectable(deviation, enough) > difference:
+        too_few = enough
+        enough *= 2
+        if too_few > MAX_PAIRS:
             return None
-    while high - low > 1:
-        middle = (low + high) // 2
-        low, high = (middle, high) if detectable(deviation, middle) > difference else (low, middle)
-    return high
+    while enough - too_few > 1:
+        middle = (too_few + enough) // 2
+        if detectable(deviation, middle) > difference:
+            too_few = middle
+        else:
+            enough = middle
+    return enough
 
 
 @dataclass(frozen=True)
@@ -84,7 +90,9 @@ class PairedDifference:
     @property
     def is_shown(self) -> bool:
         """Whether the interval excludes 0."""
-        return self.low is not None and self.high is not None and (self.low > 0 or self.high < 0)
+        if self.low is None or self.high is None:
+            return False
+        return self.low > 0 or self.high < 0
 
 
 def paired_difference(first: Sequence[float], second: Sequence[float]) -> PairedDifference:

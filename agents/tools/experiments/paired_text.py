@@ -1,4 +1,8 @@
-"""Put the difference between two methods into words: a verdict, its interval, and the cells of a table."""
+"""Put the difference between two methods into words, for ``fedbus compare``.
+
+The difference is always B minus A, over runs with the same seeds (``paired.py``). It counts as shown if its confidence
+interval excludes 0.
+"""
 
 from __future__ import annotations
 
@@ -57,8 +61,8 @@ def column_texts(values: Sequence[float], unit: Unit) -> list[str]:
 
     There are more than usual if all differences would be shown as 0.
     """
-    factor, digits = unit.factor, unit.digits
-    shown = [factor * value for value in values]
+    digits = unit.digits
+    shown = [unit.factor * value for value in values]
     largest = max(map(abs, shown), default=0.0)
     while 0 < largest < 0.5 * 10**-digits and digits < MOST_DIGITS:
         digits += 1
@@ -83,12 +87,15 @@ def _in_units(value: float, unit: Unit) -> str:
 
 def _in_signed_units(value: float, unit: Unit) -> str:
     """Format a difference with its sign and without its unit."""
-    return f"{'-' if value < 0 else '+' if value > 0 else ''}{_number_text(abs(value), unit)}"
+    size = _number_text(abs(value), unit)
+    if value < 0:
+        return f"-{size}"
+    return f"+{size}" if value > 0 else size
 
 
 def _number_text(value: float, unit: Unit) -> str:
     """Format a difference without its unit. Small ones get more digits, so that they are not shown as 0."""
-    factor, digits = unit.factor, unit.digits
-    shown = factor * value
-    text = f"{shown:.{digits}f}"
-    return text if float(text) or not shown else f"{shown:.1g}"
+    shown = unit.factor * value
+    text = f"{shown:.{unit.digits}f}"
+    is_rounded_away = shown != 0 and float(text) == 0
+    return f"{shown:.1g}" if is_rounded_away else text

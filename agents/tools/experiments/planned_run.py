@@ -8,23 +8,22 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from fedbus.agents.core.rounds.protection_notices import Notice, protection_notices
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.data_checks import doubtful_findings
-from fedbus.agents.runtime.run_control.data_defaults import check_model, manifest_in
-from fedbus.agents.runtime.run_control.data_notices import data_notices
+from fedbus.agents.runtime.run_control.data_defaults import check_model
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.tools.experiments.run_notices import findings_of as findings_of  # MOVED
+from fedbus.agents.tools.experiments.run_notices import notices_of as notices_of  # MOVED
 from fedbus.agents.tools.experiments.strategy_source import sha256_of_text, source_digests
 from fedbus.agents.tools.simulation.devices_by_name import with_files
 from fedbus.agents.tools.simulation.engine_choice import torch_device
@@ -33,10 +32,8 @@ from fedbus.agents.tools.starting.request import (
     RUN_FILE,
     RunRequest,
 )
-from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.process.files import cached_sha256_of, files_below, sha256_of
 from fedbus.data.dataset import MANIFEST_NAME
-from fedbus.data.wording import some_of
 
 DEVICES = "devices"
 """A setting of experiments that a run file does not have, like those of ``Speed``: ``fedbus simulate --devices``."""
@@ -66,7 +63,9 @@ class Speed(NamedTuple):
         # A process that has opened a GPU cannot fork, so only the runs check that it exists.
         is_gpu = re.fullmatch(r"mps|cuda(:\d+)?", str(self.device))
         device = torch_device(self.engine, "cpu" if is_gpu else self.device, devices)
-        return Speed(False, "torch", str(self.device or device)) if device else Speed(self.together)
+        if device:
+            return Speed(together=False, engine="torch", device=str(self.device or device))
+        return Speed(self.together)
 
 
 @dataclass(frozen=True)
@@ -112,10 +111,17 @@ def plan_run(
     devices = settings.pop(DEVICES, "")
     if not isinstance(devices, str):
         raise RunFileError(f"{DEVICES} is a name or a file, not {devices!r}")
-    devices = with_files(devices, lambda name: str(folder / name) if name and (folder / name).is_file() else name)
+    devices = with_files(devices, lambda name: _path_if_file(folder, name))
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
     file = (preparer or RunPreparer()).prepare(RunRequest.from_settings(settings, RUN_FILE, folder))
     return checked_run(label, file.config, file.files, devices, speed)
+
+
+def _path_if_file(folder: Path, name: str) -> str:
+    """Return the path of a file of devices. The name of built-in devices stays as it is."""
+    if name and (folder / name).is_file():
+        return str(folder / name)
+    return name
 
 
 def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str, speed: Speed) -> PlannedRun:
@@ -134,58 +140,25 @@ def with_seed(run: PlannedRun, seed: int) -> PlannedRun:
     return with_digest(replace(run, config=run.config.model_copy(update={"seed": seed})))
 
 
-def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
-    """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
-    every = {run.label: run for run in runs}
-    # Only the run itself learns the size of a model of own code.
-    models = {run.sources.artifacts for run in runs if run.config.has_graph}
-    parameters = {folder: load_manifest(folder, verify=False).trainable_count for folder in models}
-    of_protection = {
-        label: notices
-        for label, run in every.items()
-        if (notices := protection_notices(run.config, parameters.get(run.sources.artifacts, 0), is_simulated=True))
-    }
-    of_data = {label: data_notices(run.config, run.sources) for label, run in every.items()}
-    return [*_merged(of_data), *_merged(of_protection)]
-
-
-def findings_of(runs: Sequence[PlannedRun]) -> list[str]:
-    """Return each doubtful finding of the runs' data once, with the runs' labels unless all have it."""
-    found = {
-        run.label: doubtful_findings(run.config, *map(manifest_in, run.sources.datasets))
-        for run in runs
-        if run.sources.datasets
-    }
-    return [it.text for it in _merged({label: [Notice(line, True) for line in found[label]] for label in found})]
-
-
-def _merged(by_label: Mapping[str, Sequence[Notice]]) -> list[Notice]:
-    labels: dict[Notice, list[str]] = {}
-    for label, notices in by_label.items():
-        for notice in notices:
-            labels.setdefault(notice, []).append(label)
-    return [
-        notice if len(own) == len(by_label) else notice._replace(text=f"{some_of(own, 3)}: {notice.text}")
-        for notice, own in labels.items()
-        if notice.is_warning or len(own) == len(by_label)
-    ]
-
-
 def same_evaluation(first: PlannedRun, second: PlannedRun) -> bool:
     """Return whether two runs are evaluated on the same dataset."""
     return _data_of(first.sources)["held_out"] == _data_of(second.sources)["held_out"]
 
 
 def with_digest(run: PlannedRun) -> PlannedRun:
-    """Return the run with the digest of its present settings."""
-    config, sources, devices = run.config, run.sources, run.devices
+    """Return the run with the digest of its present settings.
+
+    A change to these parts makes users simulate their sweeps again. So add a new part only to the runs that it affects.
+    """
+    config = run.config
+    sources = run.sources
     strategy = create_strategy(config.strategy, config.strategy_settings)
     parts: dict[str, object] = {
         "config": config.model_dump(mode="json"),
         "artifacts": _digest_of_manifest(sources.artifacts),
         **_data_of(sources),
         "partition": sources.partition,
-        "devices": with_files(devices, lambda name: sha256_of(Path(name)) if name and Path(name).is_file() else name),
+        "devices": with_files(run.devices, _digest_if_file),
         "strategy": source_digests(type(strategy)),
         # The defaults are part of the result, and the configuration has only the settings that were given.
         "strategy_settings": strategy.model_dump(),
@@ -196,7 +169,8 @@ def with_digest(run: PlannedRun) -> PlannedRun:
         parts["labels"] = labels
     if code := sources.code:
         files = {name: hashlib.sha256(content).hexdigest() for name, content in code.source.files.items()}
-        parts["code"] = files, code.initial and cached_sha256_of(code.initial), code.python
+        initial = cached_sha256_of(code.initial) if code.initial else None
+        parts["code"] = (files, initial, code.python)
     parts |= run.speed.given()
     if run.is_central:
         parts[CENTRAL] = True
@@ -204,10 +178,18 @@ def with_digest(run: PlannedRun) -> PlannedRun:
     return replace(run, digest=sha256_of_text(json.dumps(parts, sort_keys=True, default=str)))
 
 
+def _digest_if_file(name: str) -> str:
+    if name and Path(name).is_file():
+        return sha256_of(Path(name))
+    return name
+
+
 def _data_of(sources: RunSources) -> dict[str, object]:
     """Return the digests of the users' examples and of the held-out ones."""
     if not (sources.code and sources.code.data):
-        return dict(zip(("data", "held_out"), map(_digest_of_manifest, sources.datasets), strict=True))
+        users, held_out = sources.datasets
+        return {"data": _digest_of_manifest(users), "held_out": _digest_of_manifest(held_out)}
+    # The user's own code reads these files, and divides them itself.
     files = {name: cached_sha256_of(path) for name, path in files_below(sources.users).items()}
     return {"data": files, "held_out": (files, sources.code.unseen)}
 
@@ -215,8 +197,10 @@ def _data_of(sources: RunSources) -> dict[str, object]:
 def _labels_of(config: RunConfig) -> object:
     """Return what decides the labels, besides the data and the run's settings: a file or parameters on this machine."""
     match config.labelling.provider:
-        case "recorded" if (file := LabellerSettings().labels_file) and file.is_file():
-            return cached_sha256_of(file)
+        case "recorded":
+            file = LabellerSettings().labels_file
+            if file and file.is_file():
+                return cached_sha256_of(file)
         case "openai":
             return LabellerSettings().request
         case "model":

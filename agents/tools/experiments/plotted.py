@@ -1,4 +1,8 @@
-"""Arrange the runs of an experiment into the panels and the curves of a figure, also from an experiment's folder."""
+"""Arrange the runs of an experiment into the panels and methods that ``figure.py`` draws.
+
+``fedbus plot`` does this later, from the experiment's folder. A sweep's state file names its recordings there. A
+comparison or a cross-validation leaves a list of them for this purpose (``METHODS``).
+"""
 
 from __future__ import annotations
 
@@ -13,11 +17,12 @@ from typing import Literal, NamedTuple
 from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.tools.experiments.results import column_name
-from fedbus.agents.tools.experiments.scores import RunScores, read_scores
+from fedbus.agents.tools.experiments.results_text import column_name
+from fedbus.agents.tools.experiments.run_scores import RunScores
+from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS
 from fedbus.agents.tools.experiments.state_file import STATE, EntryState, read_state
-from fedbus.agents.tools.experiments.sweep_file import SweepEntry
+from fedbus.agents.tools.experiments.sweep_plan import SweepEntry
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.recording.files import is_recording_name
@@ -26,6 +31,7 @@ from fedbus.bus.schemas.values import Frozen, optional
 METHODS = "methods.json"
 """File in which the last comparison or cross-validation of a folder lists its recordings."""
 _ENDING = re.compile(r"(-?seed-\d+)?(-[0-9a-f]{12})?\.jsonl(\.gz)?$")
+"""The end of a recording's name that a legend leaves out: seed, digest and suffix."""
 Repeats = Literal["seeds", "folds"]
 
 
@@ -43,6 +49,11 @@ class Method(NamedTuple):
 
     name: str
     runs: Sequence[RunScores]
+
+    @property
+    def is_central(self) -> bool:
+        """Whether it is a baseline that trains on all examples in one place. This needs at least one run."""
+        return self.runs[0].is_central
 
 
 class Plotted(NamedTuple):
@@ -69,23 +80,33 @@ def of_sweep(
     """Return a panel for each column of a sweep, with its entries and their baselines.
 
     Args:
+        dimensions: the names of the settings that the sweep varies. Those in ``columns`` choose the panel.
         scores: those of each entry's finished runs.
     """
     rows = [name for name in dimensions if name not in columns]
-    places: dict[str, list[int]] = {}
-    for at, entry in enumerate(entries):
+    indices_by_title: dict[str, list[int]] = {}
+    for index, entry in enumerate(entries):
         if not entry.is_central:
-            places.setdefault(column_name(dimensions, columns, entry.labels), []).append(at)
+            title = column_name(dimensions, columns, entry.labels)
+            indices_by_title.setdefault(title, []).append(index)
     panels = {}
-    for title, own in places.items():
-        names = {at: column_name(dimensions, rows, entries[at].labels) or "federated" for at in own}
-        served: dict[int, list[str]] = {}
-        for at in own:
-            if (baseline := entries[at].baseline) is not None:
-                served.setdefault(baseline, []).append(names[at])
-        names |= {at: CENTRAL if len(served) == 1 else f"{CENTRAL}, {' / '.join(own)}" for at, own in served.items()}
-        panels[title] = [Method(name, scores[at]) for at, name in names.items()]
+    for title, indices in indices_by_title.items():
+        names = {index: column_name(dimensions, rows, entries[index].labels) or "federated" for index in indices}
+        names |= _baseline_names(entries, names)
+        panels[title] = [Method(name, scores[index]) for index, name in names.items()]
     return Plotted(panels)
+
+
+def _baseline_names(entries: Sequence[SweepEntry | EntryState], names: Mapping[int, str]) -> dict[int, str]:
+    """Name the baselines of a panel's methods, both by index in ``entries``. Several are named after their methods."""
+    methods_by_baseline: dict[int, list[str]] = {}
+    for index, name in names.items():
+        baseline = entries[index].baseline
+        if baseline is not None:
+            methods_by_baseline.setdefault(baseline, []).append(name)
+    if len(methods_by_baseline) == 1:
+        return dict.fromkeys(methods_by_baseline, CENTRAL)
+    return {index: f"{CENTRAL}, {' / '.join(methods)}" for index, methods in methods_by_baseline.items()}
 
 
 def check_methods(folder: Path) -> None:
@@ -95,12 +116,15 @@ def check_methods(folder: Path) -> None:
 
 def write_methods(folder: Path, methods: Sequence[Method], repeats: Repeats) -> None:
     """List the recordings of a comparison or cross-validation in its folder, for ``read_plotted``."""
-    listed = [(name, tuple(os.path.relpath(run.recording, folder) for run in runs)) for name, runs in methods]
+    listed = []
+    folds: dict[str, str] = {}
+    for name, runs in methods:
+        files = tuple(os.path.relpath(run.recording, folder) for run in runs)
+        listed.append((name, files))
+        folds |= {run.recording.name: run.fold for run in runs if run.fold}
     folder.mkdir(parents=True, exist_ok=True)
-    folds = {run.recording.name: run.fold for _, runs in methods for run in runs if run.fold}
-    write_atomically(
-        folder / METHODS, _Methods(repeats=repeats, methods=tuple(listed), folds=folds).model_dump_json().encode()
-    )
+    content = _Methods(repeats=repeats, methods=tuple(listed), folds=folds)
+    write_atomically(folder / METHODS, content.model_dump_json().encode())
 
 
 def read_plotted(paths: Sequence[Path], *, short: bool = False) -> Plotted:
@@ -117,29 +141,38 @@ def read_plotted(paths: Sequence[Path], *, short: bool = False) -> Plotted:
         return _of_recordings(paths)
     if len(paths) > 1:
         raise PlotError("a figure shows one experiment, or several recordings", hint="name only one file or folder")
-    path = folder = paths[0]
-    if path.suffix == ".toml":
-        folder = sweep_folder(path, short=short)
+    path = paths[0]
+    folder = sweep_folder(path, short=short) if path.suffix == ".toml" else path
     if (folder / STATE).is_file():
-        state = read_state(folder)
-        scores = [[read_scores(folder / run.recording) for run in each.runs if run.recording] for each in state.entries]
-        return of_sweep(state.dimensions, state.columns, state.entries, scores)
-    if not (folder / METHODS).is_file():
-        first = f"run fedbus sweep {path}{' --short' * short} first, or name" if path != folder else "name"
-        raise PlotError(
-            f"{folder} has no results of an experiment",
-            hint=f"{first} the folder that fedbus sweep, compare or cross-validate has written",
-        )
+        return _of_sweep_folder(folder)
+    if (folder / METHODS).is_file():
+        return _of_listed_methods(folder)
+    hint = "name the folder that fedbus sweep, compare or cross-validate has written"
+    if path != folder:
+        option = " --short" if short else ""
+        hint = f"run fedbus sweep {path}{option} first, or {hint}"
+    raise PlotError(f"{folder} has no results of an experiment", hint=hint)
+
+
+def _of_sweep_folder(folder: Path) -> Plotted:
+    state = read_state(folder)
+    scores = []
+    for entry in state.entries:
+        scores.append([read_scores(folder / run.recording) for run in entry.runs if run.recording])
+    return of_sweep(state.dimensions, state.columns, state.entries, scores)
+
+
+def _of_listed_methods(folder: Path) -> Plotted:
     try:
         listed = _Methods.model_validate_json((folder / METHODS).read_bytes())
     except ValidationError:
         raise PlotError(f"{folder / METHODS} is damaged", hint="run the same command again") from None
-    methods = [
-        Method(
-            name, [replace(read_scores(folder / file), fold=listed.folds.get(Path(file).name, "")) for file in files]
-        )
-        for name, files in listed.methods
-    ]
+
+    def scores_in(file: str) -> RunScores:
+        fold = listed.folds.get(Path(file).name, "")
+        return replace(read_scores(folder / file), fold=fold)
+
+    methods = [Method(name, list(map(scores_in, files))) for name, files in listed.methods]
     return Plotted({"": methods}, listed.repeats)
 
 
@@ -156,7 +189,8 @@ def _of_recordings(paths: Sequence[Path]) -> Plotted:
         scores = read_scores(path)
         # Runs with the same settings and the same seed differ in something else, such as their data.
         repeats[scores.method, scores.seed] += 1
-        groups.setdefault((scores.method, repeats[scores.method, scores.seed]), {})[path] = scores
+        repeat = repeats[scores.method, scores.seed]
+        groups.setdefault((scores.method, repeat), {})[path] = scores
     firsts = [next(iter(group)) for group in groups.values()]
     names = [_ENDING.sub("", path.name) for path in firsts]
     if len(set(names)) < len(names) or "" in names:

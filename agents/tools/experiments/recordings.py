@@ -1,4 +1,8 @@
-"""The folder with the recordings of an experiment's runs. Each is found by the digest of its run."""
+"""Manage the folder with the recordings of an experiment's runs, which is also the cache of their results.
+
+A recording is a file with the events of one run. Its name ends in the run's digest, a hash of all that decides the
+result, so a repeated experiment finds it and does not simulate that run again.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,9 @@ import re
 from pathlib import Path
 
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.scores import RunScores, read_scores, users_file
+from fedbus.agents.tools.experiments.run_scores import RunScores
+from fedbus.agents.tools.experiments.scores import read_scores
+from fedbus.agents.tools.experiments.user_scores import users_file
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.files import try_lock, unlock_byte
 
@@ -31,13 +37,15 @@ class RunRecordings:
 
     def __init__(self, folder: Path, *others: Path) -> None:
         self.folder = folder
-        self._known = {
-            path.name.removesuffix(ENDING)[-DIGITS:]: path for place in (*others, folder) for path in _by_age(place)
-        }
+        self._by_digest: dict[str, Path] = {}
+        for place in (*others, folder):
+            for path in _by_age(place):
+                digest = path.name.removesuffix(ENDING)[-DIGITS:]
+                self._by_digest[digest] = path
 
     def find(self, run: PlannedRun) -> Path | None:
         """Return the recording of this run, or None."""
-        path = self._known.get(run.digest[:DIGITS], self.path_of(run))
+        path = self._by_digest.get(run.digest[:DIGITS], self.path_of(run))
         # Earlier versions did not measure the users.
         is_complete = not run.config.held_back or users_file(path).is_file()
         return path if is_complete and path.is_file() else None
@@ -57,7 +65,7 @@ class RunRecordings:
     def add(self, run: PlannedRun) -> None:
         """Use the newest recording of this run from now on, which this process or another one has written."""
         if paths := _by_age(self.folder, run.digest[:DIGITS]):
-            self._known[run.digest[:DIGITS]] = paths[-1]
+            self._by_digest[run.digest[:DIGITS]] = paths[-1]
 
 
 class Claims:
@@ -97,4 +105,5 @@ def _by_age(folder: Path, digest: str = "") -> list[Path]:
 def run_name(run: PlannedRun) -> str:
     """Return a valid name for the run, which ends in its digest."""
     text = re.sub(r"[^a-z0-9]+", "-", run.name.lower()).strip("-")
-    return f"{text[: MAX_NAME - DIGITS - 1].rstrip('-') or 'run'}-{run.digest[:DIGITS]}"
+    label = text[: MAX_NAME - DIGITS - 1].rstrip("-") or "run"
+    return f"{label}-{run.digest[:DIGITS]}"

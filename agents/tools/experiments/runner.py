@@ -1,4 +1,8 @@
-"""Simulate and record one run of an experiment, and define the interface of local processes and clusters."""
+"""Define how the runs of an experiment are simulated, wherever that happens.
+
+``execution.py`` hands each run to a ``Runner``, which calls ``record`` in a local process (``local_runner.py``) or on a
+worker of a cluster (``cluster_runner.py``).
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.experiments.central import simulate_central
 from fedbus.agents.tools.experiments.planned_run import STARTS_AT, PlannedRun
 from fedbus.agents.tools.experiments.recordings import run_name
-from fedbus.agents.tools.experiments.scores import write_users
+from fedbus.agents.tools.experiments.user_scores import write_users
 from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.bus.errors import FedbusError
@@ -35,7 +39,7 @@ class Runner(Protocol):
         """Start a run that writes its recording to ``path``."""
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
-        """Wait at most ``STOP_CHECK_S`` for news of runs, and yield them. A run's last is the result of ``record``."""
+        """Wait at most ``STOP_CHECK_S``, and yield the new steps of runs. A run ends with the text from ``record``."""
 
 
 def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Callable[[Step], object]) -> str:
@@ -43,7 +47,8 @@ def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Call
     name = run_name(run)
 
     def watch(stored: Stored) -> None:
-        if isinstance(data := stored.event.data, ModelEvaluated):
+        data = stored.event.data
+        if isinstance(data, ModelEvaluated):
             report((data.round, data.updated.value))
 
     # The page of a run computes the accuracy on held-back examples from the users' predictions.
@@ -56,17 +61,21 @@ def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Call
         else:
             simulated = simulate(name, run.config, run.sources, options)
             events = simulated.bus.log
-        problem = "" if simulated.finished.status == "completed" else simulated.finished.reason or "it failed"
-        if not problem:
-            if run.config.held_back:
-                # First, so that a recording of such a run always has this file. A process with torch cannot fork.
-                write_users(simulated.bus, list(events), path, 1 if run.speed.engine else options.workers or 1)
-            run_to_end(record_run(simulated.bus, name, path, include="summary"))
+        if simulated.finished.status != "completed":
+            return simulated.finished.reason or "it failed"
+        if run.config.held_back:
+            workers = options.workers or 1
+            if run.speed.engine:
+                # A process with torch cannot fork.
+                workers = 1
+            # The users' accuracies are written first, so that no recording of such a run is ever without them.
+            write_users(simulated.bus, list(events), path, workers)
+        run_to_end(record_run(simulated.bus, name, path, include="summary"))
     except FedbusError as error:
-        problem = problem_of(error)
+        return problem_of(error)
     except Exception:
-        problem = traceback.format_exc()
-    return problem
+        return traceback.format_exc()
+    return ""
 
 
 def problem_of(error: FedbusError) -> str:

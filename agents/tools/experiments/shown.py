@@ -1,21 +1,24 @@
-"""Choose the measures that an experiment shows, check them before its start, and say what readers have to know."""
+"""Choose the measures that an experiment shows.
+
+A measure is one number of a run, such as its final accuracy (``measures.py``). Those that the user asks for are checked
+before anything is simulated. The defaults add others where the accuracy would mislead: with personal models, and with
+a rare class.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from fedbus.agents.core.learning.task_types import traits_of
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.views.best import REPORT_HALF
 from fedbus.agents.core.views.classes import rare_classes
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments.measures import FINAL, USERS, RunMeasure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.scores import MAX_CLASSES, RunScores
+from fedbus.agents.tools.experiments.run_scores import RunScores
+from fedbus.agents.tools.experiments.scores import MAX_CLASSES
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.task_type_names import OWN_CODE
-from fedbus.data.wording import first_of
 
 AnyRun = PlannedRun | RunScores
 
@@ -37,21 +40,24 @@ def choose_measure(
             if group and all(_problem(criterion, run) for run in group):
                 raise RunFileError(f"the runs have no {criterion}", hint=_problem(criterion, group[0]))
     is_measured = all(any(map(_measures_users, group)) for group in groups)
-    is_personal = any(
-        run.has_personal if isinstance(run, RunScores) else run.config.training.has_personal_models
-        for group in groups
-        for run in group
-    )
+    is_personal = any(_has_personal_models(run) for group in groups for run in group)
     how = "simulate with held_back = 0.2, which keeps a fifth of each user's examples for it"
     if USERS in wanted and not is_measured:
         raise RunFileError("the accuracy of the users is not measured in these runs", hint=how)
-    measures = wanted or [USERS if is_personal and is_measured else FINAL]
+    default = USERS if is_personal and is_measured else FINAL
+    measures = wanted or [default]
     if is_personal and USERS not in measures:
         report(
             "The users have personal models, but the accuracy is that of the shared model. To see the accuracy of the "
             f"users' own models, {'the metric users shows it' if is_measured else how}."
         )
     return measures[0]
+
+
+def _has_personal_models(run: AnyRun) -> bool:
+    if isinstance(run, RunScores):
+        return run.has_personal
+    return run.config.training.has_personal_models
 
 
 def _problem(criterion: Criterion, run: AnyRun) -> str:
@@ -62,10 +68,12 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
         if run.task_type == OWN_CODE:
             return "their code does not report it: choose another metric, such as loss"
         is_quantity = traits_of(run.task_type).quantity
-        problem = criterion.problem_with([*run.classes], is_quantity=is_quantity) if run.classes or is_quantity else ""
+        problem = ""
+        if run.classes or is_quantity:
+            problem = criterion.problem_with([*run.classes], is_quantity=is_quantity)
         return problem or "their recordings lack it: simulate them again, or choose another metric"
     if run.sources.code and "evaluate" in run.sources.code.source.functions:
-        return "own code reports only means: omit the class" * bool(criterion.class_name)
+        return "own code reports only means: omit the class" if criterion.class_name else ""
     classes = load_manifest(run.sources.artifacts, verify=False).model.classes
     if criterion.class_name and len(classes) > MAX_CLASSES and criterion != run.config.criterion:
         return f'with more than {MAX_CLASSES} classes, a class needs the setting best_by = "{criterion}"'
@@ -84,11 +92,16 @@ def for_rare_class(runs: Collection[RunScores]) -> list[RunMeasure]:
     A model that predicts tokens gets none, because most tokens are rare.
     """
     classes = next((run.classes for run in runs if traits_of(run.task_type).named_classes), {})
-    rarest = [[*classes][at] for at in rare_classes([*classes.values()])[:1]]
-    measures = [
-        RunMeasure("final", Criterion(measure, name)) for name in rarest for measure in ("recall", "precision", "auc")
-    ]
-    return [measure for measure in measures if all(measure.criterion in run.curves for run in runs)]
+    rare_indices = rare_classes(list(classes.values()))
+    if not rare_indices:
+        return []
+    rarest = list(classes)[rare_indices[0]]
+    measures = []
+    for score in ("recall", "precision", "auc"):
+        criterion = Criterion(score, rarest)
+        if all(criterion in run.curves for run in runs):
+            measures.append(RunMeasure("final", criterion))
+    return measures
 
 
 def further_measures(runs: Collection[RunScores]) -> list[RunMeasure]:
@@ -103,32 +116,3 @@ def deciding_measure(runs: Collection[RunScores]) -> RunMeasure:
         return RunMeasure("final", Criterion("loss"))
     rare = for_rare_class(runs)
     return RunMeasure("final", Criterion("f1", rare[0].criterion.class_name)) if rare else FINAL
-
-
-def notes_on(measures: Sequence[RunMeasure], runs: Collection[RunScores]) -> list[str]:
-    """Return what a reader has to know about these measures of these runs, as parts of a caption."""
-    notes = []
-    if any(run.has_stop_rule and run.reported for run in runs) and any(m.kind in ("final", "late") for m in measures):
-        notes.append(f"because of a stop rule, the last rounds of all runs are measured on {REPORT_HALF}")
-    if any(each.target is not None and each.criterion in run.stops_by for each in measures for run in runs):
-        notes.append("because of stop_at, all runs reach a target on the half of the held-out examples that stops runs")
-    if any(measure.kind == "seconds" for measure in measures):
-        notes.append(seconds_note(runs))
-    return notes
-
-
-def stall_notes(methods: Iterable[tuple[str, Sequence[RunScores]]]) -> list[str]:
-    """Return a part of a caption if runs of these named methods stopped before any gain over the base model."""
-    counts = [
-        f"{count} of {number_of(len(runs), 'runs')}" + (f" of {name}" if name else "")
-        for name, runs in methods
-        if (count := sum(run.has_stalled for run in runs))
-    ]
-    advice = "raise stop_after, or use a best_by that moves earlier, such as loss"
-    return [f"{first_of(counts, 10, ' and ')} stopped without any gain over the base model: {advice}"] if counts else []
-
-
-def seconds_note(runs: Collection[RunScores]) -> str:
-    """Return which clock has measured the seconds of these runs."""
-    clocks = {"the virtual time of devices" if run.is_virtual else "wall time" for run in runs if not run.is_central}
-    return f"seconds are {' or '.join(sorted(clocks)) or 'not measured'}"

@@ -5,25 +5,24 @@ Users name a method by a strategy, a file, a folder, or changes to the settings 
 
 from __future__ import annotations
 
-import re
-import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, get_origin
 
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.schemas.setting import parse_setting
-from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat, nested
+from fedbus.agents.core.schemas.setting_list import Settings, flat, nested
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
 from fedbus.agents.tools.experiments.central import central_run
-from fedbus.agents.tools.experiments.planned_run import DEVICES, PlannedRun, Speed
-from fedbus.agents.tools.experiments.scores import RunScores, read_scores
+from fedbus.agents.tools.experiments.dimensions import label_of
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.run_scores import RunScores
+from fedbus.agents.tools.experiments.scores import read_scores
+from fedbus.agents.tools.experiments.setting_changes import changes_of
 from fedbus.agents.tools.experiments.state_file import read_state
-from fedbus.agents.tools.experiments.sweep_file import label_of, merged, plan_runs, settings_in
+from fedbus.agents.tools.experiments.sweep_file import merged, plan_runs, settings_in
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import first_of
@@ -36,9 +35,6 @@ FORMS = (
     'name a strategy (fedavgm), central, linear, additive, changes ("proximal=0.1 epochs=2"), a run file, an entry '
     "of a sweep (FILE.toml:NAME) or of its folder (DIR:NAME)"
 )
-_QUOTED = r""""[^"]*"|'[^']*'"""
-_WORD = re.compile(rf"""(?:\[(?:[^\]"']|{_QUOTED})*\]|{_QUOTED}|\\.|[^\s"'])+""")
-"""A word, with its quotes. A list can have spaces."""
 _SHOWN_SEEDS = 5
 """Seeds that a message lists."""
 DEFAULT_SEEDS = 10
@@ -99,23 +95,31 @@ def both_sides(
         seeds: the seeds to simulate. Default: those of a side that has finished, or else 0 to 9.
         folder: start of relative paths in ``options``.
         options: settings of both sides, which replace those in files.
-        preparer: prepares data and models. Give it to hear of its choices.
+        preparer: prepares data and models, and reports its choices to its listener.
 
     Raises:
         RunFileError: a text describes no side, a setting is unknown or invalid, or seeds or options have no effect.
         FedbusError: data or model are missing, or two settings contradict each other.
     """
-    a, b = (_finished_side(method) if isinstance(method, str) else None for method in methods)
-    seeds = seeds_to_compare((a.finished if a else None, b.finished if b else None), seeds, options)
+    first, second = methods
+    # Each is None if its method has to be simulated.
+    a = _finished_side(first)
+    b = _finished_side(second)
+    scores_of_a = a.finished if a else None
+    scores_of_b = b.finished if b else None
+    seeds = seeds_to_compare((scores_of_a, scores_of_b), seeds, options)
     # A run file can be in another folder.
     options = _with_absolute_paths(options, folder)
     planner = _Planner(seeds, folder, options, preparer or RunPreparer())
-    if CENTRAL in methods:
-        if methods[0] == methods[1]:
-            raise RunFileError("central is the baseline of the other method", hint="compare fedavg with central")
-        other = a or b or planner.side(methods[methods[0] == CENTRAL])
-        return (other.central(), other) if methods[0] == CENTRAL else (other, other.central())
-    return a or planner.side(methods[0]), b or planner.side(methods[1])
+    if first == CENTRAL and second == CENTRAL:
+        raise RunFileError("central is the baseline of the other method", hint="compare fedavg with central")
+    if first == CENTRAL:
+        b = b or planner.side(second)
+        return b.central(), b
+    a = a or planner.side(first)
+    if second == CENTRAL:
+        return a, a.central()
+    return a, b or planner.side(second)
 
 
 def are_only_fits(methods: Sequence[str]) -> bool:
@@ -127,26 +131,32 @@ def _with_absolute_paths(settings: Settings, folder: Path) -> Settings:
     sources = settings.get("sources", {})
     if not isinstance(sources, Mapping):
         return settings
-    paths = {
-        name: (folder / value).absolute()
-        for name, value in sources.items()
-        if isinstance(value, str | Path)
-        and (
-            name in ("artifacts", "data", "held_out", "initial")
-            or (name in ("model", "code", "python") and (folder / value).exists())
-        )
-    }
+    paths = {name: (folder / value).absolute() for name, value in sources.items() if _is_path(name, value, folder)}
     return {**settings, "sources": {**sources, **paths}} if paths else settings
 
 
-def _finished_side(text: str) -> Side | None:
+def _is_path(source: str, value: object, folder: Path) -> bool:
+    if not isinstance(value, str | Path):
+        return False
+    if source in ("model", "code", "python"):
+        # These can also be names, such as that of a model on the hub.
+        return (folder / value).exists()
+    return source in ("artifacts", "data", "held_out", "initial")
+
+
+def _finished_side(text: str | Settings) -> Side | None:
+    """Return the finished runs if the text names the folder of a sweep or a recording, and else None."""
+    if not isinstance(text, str):
+        return None
     if not text.strip():
         raise RunFileError("a method is empty", hint=FORMS)
     path_text, _, entry = text.partition(":")
     path = Path(path_text)
     if path_text and text != CENTRAL and path.is_dir():
         return _finished(path, entry)
-    return _recorded(path) if is_recording_name(path) and path.is_file() else None
+    if is_recording_name(path) and path.is_file():
+        return _recorded(path)
+    return None
 
 
 @dataclass(frozen=True)
@@ -188,7 +198,8 @@ class _Planner:
         """Return the side in a run file, or the one with this name in a sweep file."""
         # The seeds are those of the comparison.
         entries = settings_in(read_toml(path))
-        found = entries[_named([each.name for each in entries], entry, path)]
+        names = [candidate.name for candidate in entries]
+        found = entries[_named(names, entry, path)]
         name = f"{path.stem}: {found.name}" if entry else path.stem
         runs = plan_runs(merged(found.settings, self.options), self.seeds, path.parent, name, self.preparer)
         return Side(name, runs, earlier=EXPERIMENTS / path.stem / RUNS)
@@ -197,7 +208,8 @@ class _Planner:
 def _finished(folder: Path, entry: str) -> Side:
     """Return the finished runs with this name in the folder of a sweep."""
     state = read_state(folder)
-    found = state.entries[_named([each.name for each in state.entries], entry, folder)]
+    names = [candidate.name for candidate in state.entries]
+    found = state.entries[_named(names, entry, folder)]
     scores = {run.seed: read_scores(folder / run.recording) for run in found.runs if run.recording}
     if not scores:
         raise RunFileError(f"{found.name or folder} has no finished run yet", hint="wait for the sweep")
@@ -213,9 +225,10 @@ def _named(names: Sequence[str], wanted: str, path: Path) -> int:
     """Return the position of the entry with this name. It can be left out if there is only one."""
     if len(names) == 1 and not wanted:
         return 0
-    found = [at for at, name in enumerate(names) if name == wanted] or [
-        at for at, name in enumerate(names) if wanted and wanted in name.split(", ")
-    ]
+    found = [index for index, name in enumerate(names) if name == wanted]
+    if wanted and not found:
+        # One label is enough, such as FedProx for "FedProx, fraction 0.5".
+        found = [index for index, name in enumerate(names) if wanted in name.split(", ")]
     if len(found) == 1:
         return found[0]
     if wanted == CENTRAL and not found:
@@ -244,7 +257,10 @@ def seeds_to_compare(
     if first is None and second is None:
         return range(DEFAULT_SEEDS) if wanted is None else wanted
     if first is not None and second is not None:
-        if useless := [*(name for name, _ in flat(options)), *(["seeds"] if wanted is not None else [])]:
+        useless = [name for name, _ in flat(options)]
+        if wanted is not None:
+            useless.append("seeds")
+        if useless:
             raise RunFileError(
                 f"A and B have finished, so these settings have no effect: {', '.join(useless)}", hint="leave them out"
             )
@@ -253,82 +269,18 @@ def seeds_to_compare(
                 f"A has {_listed(first)}, B has {_listed(second)}", hint="compare runs with the same seed"
             )
         return sorted(first.keys() & second.keys())
-    letter, known = ("A", first) if first is not None else ("B", second)
-    assert known is not None
-    if missing := set(wanted or ()) - known.keys():
+    letter, scores = ("A", first) if first is not None else ("B", second)
+    assert scores is not None
+    missing = set(wanted or ()) - scores.keys()
+    if missing:
         raise RunFileError(
-            f"{letter} has finished with {_listed(known)}, so there is nothing to compare with {_listed(missing)}",
+            f"{letter} has finished with {_listed(scores)}, so there is nothing to compare with {_listed(missing)}",
             hint="leave out the seeds, and those of the finished runs are used",
         )
-    return sorted(known) if wanted is None else wanted
+    return sorted(scores) if wanted is None else wanted
 
 
 def _listed(seeds: Collection[int]) -> str:
     """Return seeds as text, such as "seed 0" or "seeds 0, 1, 2"."""
     shown = first_of([str(seed) for seed in sorted(seeds)], _SHOWN_SEEDS)
     return f"seed{'s' if len(seeds) > 1 else ''} {shown}"
-
-
-def changes_of(text: str) -> dict[str, Any]:
-    """Return the settings in a text. Values with spaces are quoted.
-
-    Raises:
-        RunFileError: a part is not ``NAME=VALUE``, or no setting has this name.
-    """
-    if _WORD.sub("", text).strip():
-        raise RunFileError(f"{text!r} cannot be read: a quote is not closed", hint="close the quotes")
-    changes = {}
-    for word in _WORD.findall(text):
-        try:
-            # The quotes within a list belong to its JSON.
-            name, value = parse_setting(
-                word if word.partition("=")[2].startswith("[") else _without_quotes(word), as_json=True
-            )
-        except ValueError:
-            raise RunFileError(f"{word!r} is not NAME=VALUE", hint='write changes as "proximal=0.1 epochs=2"') from None
-        # Any other model without a table is that of the labeller.
-        name = "sources.model" if name == "model" and value in FITS else _dotted_name(name)
-        if f"{name}.fraction" in all_settings() and isinstance(value, int | float):
-            # A number stands for the table's fraction, as for the options --stragglers and --quorum.
-            name = f"{name}.fraction"
-        is_list = name in all_settings() and get_origin(all_settings()[name].value_type) is tuple
-        changes[name] = [value] if is_list and isinstance(value, str) else value
-    return changes
-
-
-def _dotted_name(name: str) -> str:
-    """Return the dotted name of a setting, such as ``training.proximal`` for ``proximal``.
-
-    Names with a dot stay as they are. If several tables have a setting of this name, the first table counts. A setting
-    can also be called by the name of its option, or by its name in events.
-
-    Raises:
-        RunFileError: no setting has this name.
-    """
-    name = name.replace("-", "_")
-    if "." in name:
-        return name
-    # An experiment can also choose simulated devices and an engine, which are not a setting of the run itself.
-    by_name = {name: name for name in (DEVICES, *Speed._fields)}
-    # In tables other than training, a setting without an option needs its dotted name.
-    settings = [each for each in all_settings().values() if each.option or each.table in ("", "training")]
-    for each in settings:
-        by_name.setdefault(each.name, each.key)
-    # These names are accepted, but not suggested.
-    by_other_name = {each.option[2:].replace("-", "_"): each.key for each in settings if each.option}
-    by_other_name |= {each.field_name: each.path for each in settings}
-    if name not in by_name and name not in by_other_name:
-        near = get_close_matches(name, by_name, n=1)
-        suggestion = f"did you mean {near[0]}? " if near else ""
-        raise RunFileError(
-            f"a run has no setting {name}",
-            hint=f"{suggestion}for own code, write params.{name}; there are {', '.join(by_name)}",
-        )
-    return by_name.get(name) or by_other_name[name]
-
-
-def _without_quotes(text: str) -> str:
-    try:
-        return "".join(shlex.split(text))
-    except ValueError as error:
-        raise RunFileError(f"{text!r} cannot be read: {error}", hint="close the quotes") from None

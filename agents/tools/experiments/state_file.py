@@ -1,4 +1,8 @@
-"""The state of a sweep in its folder: the dashboard shows it live, and comparisons find finished runs in it."""
+"""Keep the state of a sweep as a file in its folder.
+
+The dashboard shows this file live, and ``fedbus compare`` and ``fedbus plot`` find the finished runs in it. A sweep has
+an entry for each combination of the settings that it varies (its dimensions), and an entry has a run for each seed.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +14,14 @@ from typing import Any, Literal
 from pydantic import Field, ValidationError
 
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments.execution import ExperimentProgress
 from fedbus.agents.tools.experiments.measures import BASIC_MEASURES, FINAL, RunMeasure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import SweepResults, cell_text
-from fedbus.agents.tools.experiments.scores import RunScores
-from fedbus.agents.tools.experiments.sweep_file import SweepPlan
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results_text import cell_text
+from fedbus.agents.tools.experiments.run_progress import ExperimentProgress
+from fedbus.agents.tools.experiments.run_scores import RunScores
+from fedbus.agents.tools.experiments.sweep_plan import SweepPlan
 from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
@@ -86,7 +91,9 @@ class StateWriter:
     """Writes the state of a sweep into its folder, at most once every ``WRITE_S`` seconds."""
 
     def __init__(self, folder: Path, sweep: SweepPlan, recordings: RunRecordings, measure: RunMeasure = FINAL) -> None:
-        self._folder, self._sweep, self._recordings = folder, sweep, recordings
+        self._folder = folder
+        self._sweep = sweep
+        self._recordings = recordings
         self._lead = measure
         self._measure: Any = next((name for name, basic in BASIC_MEASURES.items() if basic == measure), "final")
         self._began = time.monotonic()
@@ -101,7 +108,9 @@ class StateWriter:
             return
         self._written = now
         results = SweepResults(self._sweep, progress.scores, self._lead)
-        sweep, metric, scores = self._sweep, results.metric, results.scores
+        sweep = self._sweep
+        metric = results.metric
+        scores = results.scores
         entries = (
             EntryState(
                 name=entry.name,
@@ -110,7 +119,7 @@ class StateWriter:
                 runs=tuple(_run_state(run, scores.get(run.digest), progress, self._recordings) for run in entry.runs),
                 is_central=entry.is_central,
                 baseline=entry.baseline,
-                cells=tuple(cell_text(results, entry, each) for each in results.shown),
+                cells=tuple(cell_text(results, entry, measure) for measure in results.shown),
             )
             for entry in sweep.entries
         )
@@ -125,9 +134,9 @@ class StateWriter:
             rows=sweep.rows,
             columns=sweep.columns,
             entries=tuple(entries),
-            headings=tuple(each.heading(metric) for each in results.shown),
+            headings=tuple(measure.heading(metric) for measure in results.shown),
             notes=tuple(results.notes),
-            best=results.best_so_far().partition(": ")[2],
+            best=results.best_so_far().removeprefix("best so far: "),
         )
         write_atomically(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)
 
@@ -155,7 +164,8 @@ def _run_state(
 ) -> RunState:
     seed = run.config.seed
     if scores:
-        recording = f"{recordings.folder.name}/{path.name}" if (path := recordings.find(run)) else ""
+        path = recordings.find(run)
+        recording = f"{recordings.folder.name}/{path.name}" if path else ""
         measured: dict[str, Any] = {name: scores.of(measure) for name, measure in BASIC_MEASURES.items()}
         return RunState(
             seed=seed, state="done", round=scores.rounds, score=scores.of(RunMeasure()), recording=recording, **measured

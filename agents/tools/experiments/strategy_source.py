@@ -1,4 +1,8 @@
-"""Hash the source code of a strategy, so that an experiment notices when it has changed."""
+"""Hash the source code of a strategy, so that an experiment simulates its runs again after the strategy has changed.
+
+The hashes go into the digest of each run (``planned_run.py``). They must describe the code that this process has
+loaded, which can be older than the files.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,10 @@ def source_digests(strategy: type[AnyStrategy]) -> dict[str, str]:
     modules: dict[str, ModuleType | None] = {}
     waiting = [strategy.__module__]
     while waiting:
-        if (name := waiting.pop()) not in modules:
-            modules[name] = module = sys.modules.get(name)
+        name = waiting.pop()
+        if name not in modules:
+            module = sys.modules.get(name)
+            modules[name] = module
             waiting += [*_used_by(module), *_own_imports(module)]
     return {name: _digest_of_module(name, module, strategy) for name, module in sorted(modules.items())}
 
@@ -42,30 +48,45 @@ def _digest_of_module(name: str, module: ModuleType | None, strategy: type[AnySt
     if module is None or name == strategy.__module__:
         # fedbus loads this module again after a change, but none that it imports.
         return sha256_of_text(_source(module) or _source(strategy))
-    if name not in _IMPORTED or _IMPORTED[name][0] is not module.__spec__:
-        _IMPORTED[name] = module.__spec__, sha256_of_text(_source(module))
-    return _IMPORTED[name][1]
+    loaded_spec, digest = _IMPORTED.get(name, (None, ""))
+    # A reload gives the module a new spec.
+    if not digest or loaded_spec is not module.__spec__:
+        digest = sha256_of_text(_source(module))
+        _IMPORTED[name] = (module.__spec__, digest)
+    return digest
 
 
 def _used_by(module: ModuleType | None) -> set[str]:
     """Return the names of fedbus's strategy modules from which a module has imported something."""
     values = vars(module).values() if module else ()
-    names = {value.__name__ if inspect.ismodule(value) else getattr(value, "__module__", None) for value in values}
-    return {name for name in names if isinstance(name, str) and _is_built_in(name)}
+    names = set()
+    for value in values:
+        name = value.__name__ if inspect.ismodule(value) else getattr(value, "__module__", None)
+        if isinstance(name, str) and _is_built_in(name):
+            names.add(name)
+    return names
 
 
 def _own_imports(module: ModuleType | None) -> Iterator[str]:
     """Yield the modules that one of the user's modules imports from the same folder or package."""
     if module is None or _is_built_in(module.__name__) or not getattr(module, "__file__", None):
         return
-    parent, top = module.__package__ or "", module.__name__.partition(".")[0]
-    root = Path(str(module.__file__)).parents[len(parent.split(".")) if parent else 0]
+    parent = module.__package__ or ""
+    top_package = module.__name__.partition(".")[0]
+    depth = len(parent.split(".")) if parent else 0
+    root = Path(str(module.__file__)).parents[depth]
     for name in imports_in(_source(module), parent):
-        file, first = getattr(sys.modules.get(name), "__file__", None), name.partition(".")[0]
-        if file is None or first in _NOT_OWN:
+        file = getattr(sys.modules.get(name), "__file__", None)
+        imported_package = name.partition(".")[0]
+        if file is None or imported_package in _NOT_OWN:
             continue
-        if first == top or (Path(file).is_relative_to(root) and not _INSTALLED & {*Path(file).parts}):
+        if imported_package == top_package or _is_users_file(Path(file), root):
             yield name
+
+
+def _is_users_file(file: Path, root: Path) -> bool:
+    """Return whether a file is in the user's folder, and not in a virtual environment there."""
+    return file.is_relative_to(root) and _INSTALLED.isdisjoint(file.parts)
 
 
 def _is_built_in(name: str) -> bool:

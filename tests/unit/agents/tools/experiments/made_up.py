@@ -11,7 +11,7 @@ import numpy as np
 
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.tools.experiments.results import SweepResults
-from fedbus.agents.tools.experiments.scores import RunScores
+from fedbus.agents.tools.experiments.run_scores import RunScores
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
 
 

@@ -14,7 +14,8 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.tools.experiments import central
 from fedbus.agents.tools.experiments.planned_run import plan_run
 from fedbus.agents.tools.experiments.plotted import read_plotted, write_methods
-from fedbus.agents.tools.experiments.results import SweepResults, text_table
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results_text import text_table
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
 from fedbus.agents.tools.simulation import learner
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate

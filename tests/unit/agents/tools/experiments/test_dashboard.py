@@ -59,7 +59,7 @@ def test_the_server_runs_in_a_process_of_its_own_on_every_system(
     (tmp_path / "viewer.html").write_text(VIEWER)
     (tmp_path / "sweep.json").write_text("{}")
     monkeypatch.setattr(dashboard, "VIEWER", tmp_path / "viewer.html")
-    monkeypatch.setattr("fedbus.agents.tools.experiments.execution.START_METHOD", method)
+    monkeypatch.setattr("fedbus.agents.tools.experiments.subprocesses.START_METHOD", method)
     with dashboard.dashboard_of(tmp_path) as url, httpx.Client(base_url=url, timeout=60, trust_env=False) as client:
         assert "fedbus-sweep" in client.get("/").text
         assert client.get("/sweep.json").text == "{}"

@@ -13,22 +13,20 @@ from typing import Any
 import pytest
 
 import fedbus
-from fedbus.agents.tools.experiments.execution import (
+from fedbus.agents.tools.experiments.execution import simulate_runs
+from fedbus.agents.tools.experiments.local_runner import available_memory, runs_that_fit, share_of
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
+from fedbus.agents.tools.experiments.run_progress import (
     ExperimentProgress,
     RunAdvanced,
     RunBegan,
     RunDone,
     RunElsewhere,
-    available_memory,
-    runs_that_fit,
-    share_of,
-    simulate_runs,
-    start_child,
 )
-from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
-from fedbus.agents.tools.experiments.scores import users_file
+from fedbus.agents.tools.experiments.subprocesses import start_child
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
+from fedbus.agents.tools.experiments.user_scores import users_file
 from tests.small_data import few_held_out
 
 

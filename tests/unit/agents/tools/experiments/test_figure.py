@@ -12,9 +12,10 @@ import pytest
 from matplotlib.text import Text
 
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.tools.experiments.figure import MAX_CURVES, as_bytes, draw
+from fedbus.agents.tools.experiments.figure import draw
+from fedbus.agents.tools.experiments.figure_layout import MAX_CURVES, as_bytes
 from fedbus.agents.tools.experiments.plotted import Method, PlotError, Plotted, of_sweep, read_plotted
-from fedbus.agents.tools.experiments.scores import RunScores
+from fedbus.agents.tools.experiments.run_scores import RunScores
 from tests.conftest import SMALL_RUN
 from tests.unit.agents.tools.experiments.made_up import results, scores
 

@@ -6,7 +6,8 @@ import pytest
 
 from fedbus.agents.core.schemas.setting_list import nested
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments.sweep_file import combinations, dimensions_of, in_words, merged, named_choices
+from fedbus.agents.tools.experiments.dimensions import combinations, dimensions_of, in_words, named_choices
+from fedbus.agents.tools.experiments.sweep_file import merged
 
 
 def test_a_grid_gives_all_combinations_and_the_last_dimension_changes_fastest():

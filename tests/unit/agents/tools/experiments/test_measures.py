@@ -15,8 +15,10 @@ from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.experiments.comparison import MethodComparison
 from fedbus.agents.tools.experiments.measures import RunMeasure
-from fedbus.agents.tools.experiments.results import SweepResults, text_table
-from fedbus.agents.tools.experiments.scores import RunScores, comparable, read_scores
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results_text import text_table
+from fedbus.agents.tools.experiments.run_scores import RunScores, comparable
+from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class
 from fedbus.agents.tools.experiments.sides import Side
 from fedbus.artifacts.task_type_names import NEXT_TOKEN

@@ -15,10 +15,14 @@ from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv, as_fr
 from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.experiment_display import print_table
-from fedbus.agents.tools.experiments.cross_validation import Fold, FoldResults
+from fedbus.agents.tools.experiments.cross_validation import Fold
+from fedbus.agents.tools.experiments.fold_results import FoldResults
 from fedbus.agents.tools.experiments.measures import LATE, USERS
-from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_files, write_tables
-from fedbus.agents.tools.experiments.scores import scores_of, spread_of
+from fedbus.agents.tools.experiments.result_files import write_files, write_tables
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results_text import text_table
+from fedbus.agents.tools.experiments.run_scores import spread_of
+from fedbus.agents.tools.experiments.scores import scores_of
 from fedbus.bus.process.files import HEAD_BYTES, OutputTakenError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.testing import simulate

@@ -10,15 +10,13 @@ import pytest
 
 from fedbus.agents.core.schemas.run_config import StragglerSpec
 from fedbus.agents.runtime.run_control.run_file import RunFileError
-from fedbus.agents.tools.experiments.comparison import (
-    MIXED_BEST,
-    MethodComparison,
-    check_sides,
-)
+from fedbus.agents.tools.experiments.comparison import MIXED_BEST, MethodComparison
 from fedbus.agents.tools.experiments.measures import BEST, FINAL, USERS, RunMeasure, measures_of
-from fedbus.agents.tools.experiments.scores import RunScores
+from fedbus.agents.tools.experiments.run_scores import RunScores
+from fedbus.agents.tools.experiments.setting_changes import changes_of
 from fedbus.agents.tools.experiments.shown import choose_measure
-from fedbus.agents.tools.experiments.sides import Side, both_sides, changes_of, seeds_to_compare
+from fedbus.agents.tools.experiments.side_checks import check_sides
+from fedbus.agents.tools.experiments.sides import Side, both_sides, seeds_to_compare
 from tests.small_data import few_held_out
 from tests.unit.agents.tools.experiments.made_up import scores
 

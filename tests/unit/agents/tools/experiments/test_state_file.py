@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone
 from fedbus.agents.tools.experiments.measures import BASIC_MEASURES, USERS
 from fedbus.agents.tools.experiments.recordings import RunRecordings
+from fedbus.agents.tools.experiments.run_progress import ExperimentProgress, RunDone
 from fedbus.agents.tools.experiments.state_file import STATE, StateWriter, read_state
 from tests.unit.agents.tools.experiments.made_up import results, scores
 

@@ -18,7 +18,8 @@ from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.tools.experiments import planned_run, strategy_source
-from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, SweepPlan, read_sweep_file, sweep_of
+from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, read_sweep_file, sweep_of
+from fedbus.agents.tools.experiments.sweep_plan import SweepPlan
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import PreparationListener
 from tests.run_options import run_in_file

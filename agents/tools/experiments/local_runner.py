@@ -1,0 +1,162 @@
+"""Simulate the runs of an experiment on this machine, as many at a time as cores and memory allow.
+
+Each run has a process of its own, which sends its scores and its use of memory through a pipe, and writes the
+recording. If there are more cores than runs, a run gets several workers.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import multiprocessing
+import re
+import resource
+import signal
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from multiprocessing.connection import Connection, wait
+from multiprocessing.process import BaseProcess
+from pathlib import Path
+
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.runner import STOP_CHECK_S, Step, record
+from fedbus.agents.tools.experiments.subprocesses import END_S, end_child, start_child
+from fedbus.agents.tools.simulation.simulate import SimulationOptions
+from fedbus.agents.tools.simulation.workers import use_one_thread
+
+MEMORY_MARGIN = 1.25
+"""Factor for the measured memory of a run, because its log grows with each round."""
+_AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
+_FILE_CACHE = re.compile(r"^(?:in)?active_file (\d+)$", re.MULTILINE)
+
+
+@dataclass
+class _Running:
+    run: PlannedRun
+    process: BaseProcess
+    workers: int
+
+
+class LocalRunner:
+    """A ``Runner`` with a process for each run. Use it as a context manager, which ends them."""
+
+    def __init__(self, workers: int) -> None:
+        self._workers = workers
+        self._running: dict[Connection, _Running] = {}
+        self._available = available_memory()
+        self._largest = 0
+        """The most memory that a run has used so far, in bytes."""
+
+    def __enter__(self) -> LocalRunner:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for running in self._running.values():
+            running.process.terminate()
+        for running in self._running.values():
+            end_child(running.process)
+
+    def share(self, waiting: int) -> int:
+        """Return the number of workers for the next run, or 0 if it has to wait.
+
+        The first run shows how much memory the others need, so they wait for its first model.
+        """
+        if self._available is not None and self._running and not self._largest:
+            return 0
+        free = self._workers - sum(running.workers for running in self._running.values())
+        fitting = runs_that_fit(self._available, self._largest)
+        if fitting is not None:
+            fitting -= len(self._running)
+        return share_of(free, waiting, fitting)
+
+    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
+        """Start a run with so many workers."""
+        receiver, sender = multiprocessing.Pipe(duplex=False)
+        process = start_child(_run_in_process, sender, run, path, workers)
+        sender.close()
+        self._running[receiver] = _Running(run, process, workers)
+
+    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
+        """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield what they report."""
+        for connection in wait(list(self._running), STOP_CHECK_S):
+            assert isinstance(connection, Connection)
+            running = self._running[connection]
+            try:
+                message = connection.recv()
+            except EOFError:
+                message = _reason(running.process)
+            if not isinstance(message, str):
+                number, score, memory = message
+                self._largest = max(self._largest, memory)
+                yield running.run, (number, score)
+            else:
+                del self._running[connection]
+                connection.close()
+                end_child(running.process)
+                yield running.run, message
+
+
+def share_of(free: int, waiting: int, fitting: int | None) -> int:
+    """Divide the free workers between the runs that can begin now, and return the share of one, or 0 if none can.
+
+    Args:
+        waiting: the number of runs that have not begun, at least 1.
+        fitting: how many further runs fit into the memory, or None if that is not known.
+    """
+    places = min(free, waiting) if fitting is None else min(free, waiting, fitting)
+    return free // places if places > 0 else 0
+
+
+def _reason(process: BaseProcess) -> str:
+    """Explain why a process has ended without a result."""
+    process.join(END_S)
+    if process.exitcode == -signal.SIGKILL:
+        return "its process was killed, probably because the memory was exhausted: use fewer --workers"
+    return f"its process ended with exit code {process.exitcode}"
+
+
+def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers: int) -> None:
+    """Simulate a run. Send each step with the largest use of memory in bytes, and then the result of ``record``."""
+    use_one_thread()
+    options = SimulationOptions(workers)
+    connection.send(record(run, path, options, lambda step: connection.send((*step, _memory(workers)))))
+
+
+def _memory(workers: int) -> int:
+    """Return the largest use of memory so far. Each worker process is counted like this one."""
+    bytes_per_unit = 1 if sys.platform == "darwin" else 1024
+    used = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * bytes_per_unit
+    processes = 1 + workers if workers > 1 else 1
+    return used * processes
+
+
+def available_memory(proc: Path = Path("/proc/meminfo"), group: Path = Path("/sys/fs/cgroup")) -> int | None:
+    """Return the bytes that this process and its children may still use, or None if the system does not tell.
+
+    Args:
+        proc: Linux's file with the machine's memory.
+        group: folder with the limit of this container, if it has one.
+    """
+    found = []
+    with contextlib.suppress(OSError):
+        if match := _AVAILABLE.search(proc.read_text()):
+            found.append(int(match[1]) * 1024)
+    # Without a limit, memory.max has the text "max". The system frees cached files when needed.
+    with contextlib.suppress(OSError, ValueError):
+        limit = int((group / "memory.max").read_text())
+        used = int((group / "memory.current").read_text())
+        cached = sum(map(int, _FILE_CACHE.findall((group / "memory.stat").read_text())))
+        found.append(limit - used + cached)
+    return min(found, default=None)
+
+
+def runs_that_fit(available: int | None, largest: int) -> int | None:
+    """Return how many runs fit into the memory, at least 1, or None if that is not known.
+
+    Args:
+        available: bytes before the first run started.
+        largest: the most that a run has used so far, in bytes.
+    """
+    if available is None or not largest:
+        return None
+    return max(1, int(available / (largest * MEMORY_MARGIN)))

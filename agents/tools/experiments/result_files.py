@@ -1,0 +1,61 @@
+"""Write the tables of a sweep or a cross-validation into its folder, as CSV, Markdown and LaTeX.
+
+The user chooses the folder, and may have a results.csv of their own there. So a file is replaced only if it begins like
+one that an experiment has written.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
+from fedbus.agents.tools.analysis.text_tables import TextTable, as_latex, as_markdown
+from fedbus.agents.tools.experiments.results_text import text_table
+from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
+
+if TYPE_CHECKING:
+    from fedbus.agents.tools.experiments.results import SweepResults
+
+
+_CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ (?:seeds|folds))"
+_OWN_FILE_PATTERNS = {
+    "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,|fold,training_users,",
+    "runs.csv": r"(?:[^\n]*,)?seed,final_\w+,best_\w+,final_loss,",
+    "curves.csv": r"(?:[^\n]*,)?seed,central,round,megabytes,seconds\b",
+    # The caption follows the rows. If the table is too large for it to be read, the rows have to suffice.
+    "table.md": rf"(?:\|[^\n]*\n)+\n{_CAPTION}|(?=.{{{HEAD_BYTES}}})(?:\|[^\n]*\n)+(?:\|[^\n]*)?\Z",
+    "table.tex": rf"% {_CAPTION}[^\n]*\n% \\usepackage\{{booktabs\}}\n",
+}
+"""For each table, a regular expression for the beginning of those that a sweep or a cross-validation has written."""
+
+
+def check_tables(folder: Path) -> None:
+    """Check that an experiment may write its tables into this folder.
+
+    Raises:
+        OutputTakenError: one of the files exists, and no experiment has written it.
+    """
+    for name, pattern in _OWN_FILE_PATTERNS.items():
+        check_output(folder / name, pattern)
+
+
+def write_tables(results: SweepResults, folder: Path) -> list[Path]:
+    """Write ``results.csv``, ``runs.csv``, ``curves.csv``, ``table.md`` and ``table.tex``. See ``write_files``."""
+    tables = {"results": results.table(), "runs": results.run_table(), "curves": results.curve_table()}
+    return write_files(folder, text_table(results), **tables)
+
+
+def write_files(folder: Path, table: TextTable, **data: ResultTable) -> list[Path]:
+    """Write a CSV file for each name in ``data``, and ``table`` as Markdown and LaTeX. Return their paths.
+
+    Raises:
+        OutputTakenError: one of the files exists, and no experiment has written it.
+    """
+    check_tables(folder)
+    texts = {f"{name}.csv": as_csv(rows) for name, rows in data.items()}
+    texts |= {"table.md": as_markdown(table), "table.tex": as_latex(table)}
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, text in texts.items():
+        write_atomically(folder / name, text.encode())
+    return [folder / name for name in texts]

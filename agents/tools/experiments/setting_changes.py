@@ -1,0 +1,87 @@
+"""Parse a method of ``fedbus compare`` that is written as changes to the settings: ``proximal=0.1 epochs=2``."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from difflib import get_close_matches
+from typing import Any, get_origin
+
+from fedbus.agents.core.schemas.fits import FITS
+from fedbus.agents.core.schemas.setting import parse_setting
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.experiments.planned_run import DEVICES, Speed
+
+_QUOTED = r""""[^"]*"|'[^']*'"""
+_WORD = re.compile(rf"""(?:\[(?:[^\]"']|{_QUOTED})*\]|{_QUOTED}|\\.|[^\s"'])+""")
+"""A word, with its quotes. A list can have spaces."""
+
+
+def changes_of(text: str) -> dict[str, Any]:
+    """Return the settings in a text. Values with spaces are quoted.
+
+    Raises:
+        RunFileError: a part is not ``NAME=VALUE``, or no setting has this name.
+    """
+    if _WORD.sub("", text).strip():
+        raise RunFileError(f"{text!r} cannot be read: a quote is not closed", hint="close the quotes")
+    changes = {}
+    for word in _WORD.findall(text):
+        # The quotes within a list belong to its JSON.
+        has_list = word.partition("=")[2].startswith("[")
+        try:
+            name, value = parse_setting(word if has_list else _without_quotes(word), as_json=True)
+        except ValueError:
+            raise RunFileError(f"{word!r} is not NAME=VALUE", hint='write changes as "proximal=0.1 epochs=2"') from None
+        # `model=linear` names a statistical fit. Any other plain `model` is the labeller's setting of that name.
+        is_fit = name == "model" and value in FITS
+        name = "sources.model" if is_fit else _dotted_name(name)
+        if f"{name}.fraction" in all_settings() and isinstance(value, int | float):
+            # A number stands for the table's fraction, as for the options --stragglers and --quorum.
+            name = f"{name}.fraction"
+        is_list = name in all_settings() and get_origin(all_settings()[name].value_type) is tuple
+        if is_list and isinstance(value, str):
+            value = [value]
+        changes[name] = value
+    return changes
+
+
+def _dotted_name(name: str) -> str:
+    """Return the dotted name of a setting, such as ``training.proximal`` for ``proximal``.
+
+    Names with a dot stay as they are. If several tables have a setting of this name, the first table counts. A setting
+    can also be called by the name of its option, or by its name in events.
+
+    Raises:
+        RunFileError: no setting has this name.
+    """
+    name = name.replace("-", "_")
+    if "." in name:
+        return name
+    # An experiment can also choose simulated devices and an engine, which are not a setting of the run itself.
+    by_name = {name: name for name in (DEVICES, *Speed._fields)}
+    settings = []
+    for setting in all_settings().values():
+        # In tables other than training, a setting without an option needs its dotted name.
+        if setting.option or setting.table in ("", "training"):
+            settings.append(setting)
+            by_name.setdefault(setting.name, setting.key)
+    # These names are accepted, but not suggested.
+    by_other_name = {setting.option[2:].replace("-", "_"): setting.key for setting in settings if setting.option}
+    by_other_name |= {setting.field_name: setting.path for setting in settings}
+    if name not in by_name and name not in by_other_name:
+        near = get_close_matches(name, by_name, n=1)
+        suggestion = f"did you mean {near[0]}? " if near else ""
+        raise RunFileError(
+            f"a run has no setting {name}",
+            hint=f"{suggestion}for own code, write params.{name}; there are {', '.join(by_name)}",
+        )
+    return by_name.get(name) or by_other_name[name]
+
+
+def _without_quotes(text: str) -> str:
+    try:
+        return "".join(shlex.split(text))
+    except ValueError as error:
+        raise RunFileError(f"{text!r} cannot be read: {error}", hint="close the quotes") from None

@@ -1,0 +1,95 @@
+"""Check before a comparison starts that its two methods, the sides A and B, can be compared fairly.
+
+A side either has ``runs`` that are still to be simulated, or the scores of ``finished`` ones.
+"""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.setting_list import file_names, flat
+from fedbus.agents.runtime.run_control.data_defaults import manifest_in
+from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.tools.experiments.dimensions import label_of
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
+from fedbus.agents.tools.experiments.run_scores import size_of
+from fedbus.agents.tools.experiments.sides import Side
+
+OTHER_EXAMPLES = "A and B are evaluated on different examples, so their results cannot be compared"
+
+
+def check_sides(first: Side, second: Side) -> str:
+    """Check that both methods are evaluated on the same examples, as far as it is known before the start.
+
+    Return a sentence for the user if the methods differ in more than one setting, or else an empty text.
+
+    Raises:
+        RunFileError: they are evaluated on different examples.
+    """
+    if not _have_same_evaluation(first, second):
+        raise RunFileError(OTHER_EXAMPLES, hint="use the same held_out under [sources]")
+    if first.runs and second.runs:
+        return _note_on_settings(first.runs[0], second.runs[0])
+    return _note_on_sizes(first, second)
+
+
+def _have_same_evaluation(first: Side, second: Side) -> bool:
+    if first.runs and second.runs:
+        return same_evaluation(first.runs[0], second.runs[0])
+    task_type, size = _evaluation(first)
+    other_task_type, other_size = _evaluation(second)
+    sizes_fit = size == other_size or 0 in (size, other_size)
+    return task_type == other_task_type and sizes_fit
+
+
+def _note_on_sizes(first: Side, second: Side) -> str:
+    """Name the numbers of users, examples and rounds if they differ. Scores of finished runs show no more than that."""
+    if any(run.is_central for side in (first, second) for run in side.finished.values()):
+        return ""
+    size_of_a = _size(first)
+    size_of_b = _size(second)
+    return "" if size_of_a == size_of_b else f"A has {size_of_a}, and B has {size_of_b}."
+
+
+def _note_on_settings(first: PlannedRun, second: PlannedRun) -> str:
+    """Name the settings that differ, if there are several. A run file has other defaults than the command line."""
+    if first.is_central or second.is_central:
+        return ""
+    if first.config.fit or second.config.fit:
+        return "The interval covers the seeds, and not the choice of the held-out examples."
+    a = _flat_settings(first)
+    b = _flat_settings(second)
+    differing = [name for name in a | b if a.get(name) != b.get(name)]
+    if len(differing) < 2:
+        return ""
+    texts = [f"{name} ({_value_text(a.get(name))} and {_value_text(b.get(name))})" for name in differing]
+    return f"A and B differ in {', '.join(texts)}."
+
+
+def _flat_settings(run: PlannedRun) -> dict[str, object]:
+    settings = file_names(run.config.model_dump(mode="json"))
+    return dict(flat({**settings, "sources.partition": run.sources.partition}))
+
+
+def _value_text(value: object) -> str:
+    return "none" if value is None else label_of(value)
+
+
+def _evaluation(side: Side) -> tuple[str, int]:
+    """Return the task type of a side, and the number of held-out examples or 0 if only own code knows it."""
+    if side.runs:
+        run = side.runs[0]
+        return run.config.kind, sum(len(manifest_in(folder).images) for folder in run.sources.datasets[1:])
+    scores = next(iter(side.finished.values()))
+    return scores.task_type, scores.held_out
+
+
+def _size(side: Side) -> str:
+    """Return how much the runs of a side train, such as "10 users with 50 examples each and 20 rounds"."""
+    if side.runs:
+        users, examples, rounds = size_of(side.runs[0].config)
+    else:
+        users, examples, rounds = next(iter(side.finished.values())).size
+    text = number_of(users, "users")
+    if examples:
+        text += f" with {number_of(examples, 'examples')} each"
+    return f"{text} and {number_of(rounds, 'rounds')}"
