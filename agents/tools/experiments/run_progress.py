@@ -8,16 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from fedbus.agents.tools.analysis.report.text import duration
 from fedbus.agents.tools.experiments.measures import FINAL
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.run_scores import RunScores
 from fedbus.agents.tools.experiments.shown import deciding_measure
-
-if TYPE_CHECKING:
-    pass
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,7 @@
 """Remember each version of its data on which a site has answered, as a keyed hash for each row.
 
-The difference between two answers describes the rows that differ. If these are few, it reveals them.
+The difference between two answers to the coordinator describes the rows that differ. If these are few, it reveals them.
+So ``DataWatch`` holds back new data that differ from an earlier version by fewer than ``--min-count`` rows.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _PARTS = ("data", "held_out")
 
 
 class _Hashed(NamedTuple):
-    """The hashes of the data and of separate held-out data, made from these columns."""
+    """The row hashes of the data and of separate held-out data. A table that lacks the columns has only its length."""
 
     columns: tuple[str, ...]
     parts: list[Keys | int]
@@ -50,13 +51,13 @@ class ComparedRows:
 
     folder: Path
     key: bytes = field(repr=False)
-    own: _Hashed
+    present: _Hashed
     min_count: int
     too_close: dict[Path, int]
 
     def __post_init__(self) -> None:
-        digest = hashlib.sha256(json.dumps(self.own.columns).encode())
-        for part in self.own.parts:
+        digest = hashlib.sha256(json.dumps(self.present.columns).encode())
+        for part in self.present.parts:
             digest.update(hashlib.sha256(np.asarray(part).tobytes()).digest())
         self._path = self.folder / f"{digest.hexdigest()}.npz"
 
@@ -82,9 +83,9 @@ class ComparedRows:
         self.folder.mkdir(mode=0o700, exist_ok=True)
         with replacing(self.folder / _KEY, mode=0o600) as file:
             file.write(self.key)
-        data, held_out = self.own.parts
+        data, held_out = self.present.parts
         with replacing(self._path, mode=0o600) as file:
-            np.savez(file, columns=np.array(self.own.columns, str), data=data, held_out=held_out)
+            np.savez(file, columns=np.array(self.present.columns, str), data=data, held_out=held_out)
 
 
 def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
@@ -98,16 +99,19 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
     with open_source(setup.data, setup.held_out, setup.without, lambda sentence: None) as source:
         headers = source.data.columns if isinstance(source.data, Table) else {}
         names = zip(headers, new_names(headers, setup.mapping), strict=True)
-        own_columns = compared_columns(source, [own for own, new in names if new in setup.allowed])
+        allowed_headers = [header for header, mapped_name in names if mapped_name in setup.allowed]
+        present_columns = compared_columns(source, allowed_headers)
         # Each version is compared on its own columns, so that a new column hides no new row.
-        selections = {own_columns, *(version.columns for version in earlier.values())}
-        now = {columns: [_hashed(keys, key) for keys in version_keys(source, columns)] for columns in selections}
+        selections = {present_columns, *(version.columns for version in earlier.values())}
+        now = {}
+        for columns in selections:
+            now[columns] = [_hashed(keys, key) for keys in version_keys(source, columns)]
     too_close = {}
     for path, version in earlier.items():
         for count in map(differing_rows, version.parts, now[version.columns]):
             if 0 < count < setup.min_count:
                 too_close[path] = count
-    return ComparedRows(folder, key, _Hashed(own_columns, now[own_columns]), setup.min_count, too_close)
+    return ComparedRows(folder, key, _Hashed(present_columns, now[present_columns]), setup.min_count, too_close)
 
 
 def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
@@ -118,6 +122,7 @@ def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
 
 
 def _read_record(folder: Path) -> tuple[bytes, dict[Path, _Hashed]]:
+    """Return the key of the hashes, which is new if there are none yet, and the earlier versions by file."""
     try:
         versions = {path: _read_version(path) for path in folder.glob("*.npz")}
         key = (folder / _KEY).read_bytes() if versions else secrets.token_bytes(_KEY_BYTES)
@@ -131,5 +136,6 @@ def _read_record(folder: Path) -> tuple[bytes, dict[Path, _Hashed]]:
 
 def _read_version(path: Path) -> _Hashed:
     with np.load(path) as saved:
-        parts = [saved[name] for name in _PARTS]
-        return _Hashed(tuple(saved["columns"].tolist()), [part if part.ndim else int(part) for part in parts])
+        arrays = [saved[name] for name in _PARTS]
+        parts = [array if array.ndim else int(array) for array in arrays]
+        return _Hashed(tuple(saved["columns"].tolist()), parts)

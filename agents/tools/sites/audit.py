@@ -1,6 +1,8 @@
-"""Note requests and decisions in a site's log, beside the messages that it has sent, and read it for an auditor.
+"""Keep the audit trail of a site: what it was asked, what its operator decided, and what it sent.
 
-A note has an empty ``to`` and ``message``, so a program that reads only the messages can pass over it.
+The trail is a file of JSON lines. ``connection.py`` appends the sent messages, this module appends notes on requests
+and decisions, and ``fedbus site audit`` prints both in words. A note has an empty ``to`` and ``message``, so a program
+that reads only the messages can pass over it.
 """
 
 from __future__ import annotations
@@ -45,7 +47,9 @@ def write_note(
     with (folder / SENT_LOG).open("a+b") as file:
         # A crash can leave half a line.
         is_mid_line = file.tell() > 0 and os.pread(file.fileno(), 1, file.tell() - 1) != b"\n"
-        text = "\n" * is_mid_line + json.dumps({**entry, **note}, ensure_ascii=False) + "\n"
+        text = json.dumps({**entry, **note}, ensure_ascii=False) + "\n"
+        if is_mid_line:
+            text = "\n" + text
         file.write(text.encode(errors="replace"))
 
 
@@ -67,8 +71,10 @@ def audit_lines(folder: Path) -> Iterator[str]:
     check_site_folder(folder)
     with (folder / SENT_LOG).open(encoding="utf-8", errors="replace") as lines:
         for number, line in enumerate(lines, 1):
+            if not line.strip():
+                continue
             try:
-                yield from map(one_line, _entry_lines(json.loads(line)) if line.strip() else ())
+                yield from map(one_line, _entry_lines(json.loads(line)))
             except (ValueError, KeyError, TypeError, AttributeError):
                 yield f"line {number} of {SENT_LOG} is damaged, or from a later version of fedbus"
     if ledger := Ledger.of_site(folder):
@@ -89,6 +95,7 @@ def _entry_lines(entry: dict[str, Any]) -> list[str]:
 
 
 def _message_text(path: str, message: dict[str, Any]) -> str:
+    """Describe an HTTP request. Like the functions below, return an empty text for one that auditors need not see."""
     match path:
         case "/site/summary":
             names = ", ".join(column["name"] for column in message.get("columns", ()))

@@ -1,4 +1,8 @@
-"""Keep a site's privacy budget in its folder. Each answer is paid for on the disk before it leaves."""
+"""Keep a site's privacy budget (``--epsilon``) in its folder. Each answer is paid for on the disk before it leaves.
+
+Answers have Gaussian noise. The *cost* of one is 1 / (noise multiplier)². Unlike values of ε, costs add up, so the
+ledger counts in costs, and converts them to ε only for people (``row_budget``).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from fedbus.bus.process.files import write_atomically
 BUDGET = ".budget"
 """The folder in a site's folder that has the ledger, and the summaries that were drawn."""
 ROUNDING = 1 + 1e-9
-"""The shares of a cost may add up to so much more than it. The margin of the noise covers that."""
+"""Factor by which the rounded shares of a cost may exceed it. The margin of the noise covers that."""
 _SMALLEST_REST = 0.01
 """A smaller share of the budget is what the rounding of ε has left over, and is offered to no study."""
 
@@ -29,7 +33,7 @@ class Account(BaseModel):
     """What a study or a summary has cost.
 
     Attributes:
-        unshared: what it has cost if the sites that shared its noise have added none.
+        unshared: the higher cost in case the sites that should add the rest of its noise have added none.
         seed: decides which rows the study holds out.
         versions: the digests of the files on which it has answered.
         answers: the digests of the answers that are paid for.

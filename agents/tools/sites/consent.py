@@ -1,4 +1,8 @@
-"""Hold a run to what the site's operator has approved: its content, each task's settings, and the number of answers."""
+"""Hold a run to what the site's operator has approved.
+
+The operator approves the start of a run, but the coordinator sends each task later, and could change it. So the site
+derives the expected settings of each task itself, and answers no more tasks and models than the run has announced.
+"""
 
 from __future__ import annotations
 
@@ -42,11 +46,17 @@ class Consent:
 
     @property
     def lacking(self) -> Waiting | None:
-        """Why the site must not answer now, if it must not."""
-        match verdict := self._book.verdict(self._request):
-            case "undecided" | "declined":
-                return verdict
+        """The reason why the site has no approval now, or None if it may answer."""
+        verdict = self._book.verdict(self._request)
+        if verdict == "undecided" or verdict == "declined":
+            return verdict
         return None
+
+    def why_waiting(self, *, has_usable_data: bool) -> Waiting | None:
+        """Return why the site must not answer now. A lacking approval comes first, as it reveals nothing about data."""
+        if lacking := self.lacking:
+            return lacking
+        return None if has_usable_data else "held_back"
 
     def check(self) -> None:
         """Raise PausedError unless the site may answer now."""
@@ -68,7 +78,8 @@ class Consent:
         if self._is_unasked():
             return
         _check_round(started, task.round)
-        if departures := [*_task_departures(started, task, spec), *_mask_departures(started, helpers)]:
+        departures = [*_task_departures(started, task, spec), *_mask_departures(started, helpers)]
+        if departures:
             raise _unapproved(f"the task of round {task.round} differs from the study in: {', '.join(departures)}")
         question = task.model_dump_json(include={"round", "spec", "seed", "state"})
         self._count("updates", question, started.config.rounds)
@@ -81,6 +92,7 @@ class Consent:
         self._count("scores", f"{number} {model.sha256}", started.config.rounds + 1)
 
     def _is_unasked(self) -> bool:
+        """Return whether the site takes part without an approval. Raise PausedError if it must not take part."""
         self.check()
         return self._book.verdict(self._request) == "unasked"
 
@@ -90,9 +102,9 @@ class Consent:
         answers = self._book.load(request.name, Answers)
         if answers is None or answers.identity != request.identity:
             answers = Answers(identity=request.identity)
-        given = answers.given.setdefault(kind, set())
-        given.add(hashlib.sha256(question.encode()).hexdigest())
-        if len(given) > most:
+        answered = answers.given.setdefault(kind, set())
+        answered.add(hashlib.sha256(question.encode()).hexdigest())
+        if len(answered) > most:
             log.warning("%s: the coordinator asks for more than the %d %s that you approved", request.name, most, kind)
             self._request = self._book.ask_again(request)
             raise PausedError("the study needs a new approval")
@@ -109,6 +121,7 @@ def _check_round(started: RunStarted, number: int) -> None:
 
 
 def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) -> Iterator[str]:
+    """Yield the names of the task's settings that do not follow from the approved start of the run."""
     rate = learning_rate_of(started.config, round_since_origin(started, task.round))
     expected = round_spec(started, task.round, spec.base_model, rate)
     for name in TaskSpec.model_fields:
@@ -123,6 +136,7 @@ def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) ->
 
 
 def _mask_departures(started: RunStarted, helpers: Sequence[Statement]) -> Iterator[str]:
+    """Yield what the helpers of secure aggregation promise less of than the approved run does."""
     if {statement.helper for statement in helpers} != set(contents_of(started).helpers):
         yield "helpers"
     elif helpers:

@@ -1,4 +1,4 @@
-"""Hold what all runs of a live site share."""
+"""Hold what all runs of a live site share. ``service.py`` creates it once the gateway has answered."""
 
 from __future__ import annotations
 
@@ -17,7 +17,16 @@ from fedbus.agents.tools.sites.study_request import SiteTerms
 
 @dataclass(frozen=True, kw_only=True)
 class SiteContext:
-    """A live site. ``only_run`` is the only run to which it consents, if it names one."""
+    """A live site.
+
+    Attributes:
+        coordinator: the address of the gateway, without any login.
+        folder: contains the site's log, its records, and a folder for each run.
+        policy: the protection of updates that the site demands from each run.
+        only_run: the only run to which it consents, if it names one.
+        objects: downloads and caches models and other objects.
+        open_learner: reads the data for a run, and returns the object that trains on them.
+    """
 
     name: str
     coordinator: str

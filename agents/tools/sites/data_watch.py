@@ -1,4 +1,8 @@
-"""Notice when a site's files change, read them again once they are complete, and hold back what must not be used."""
+"""Track which version of its data a running site may use, while other programs change the files.
+
+The site reads changed files once they are completely written. It holds the new version back if it is unreadable, or if
+it differs from an earlier one by so few rows that two answers would reveal them (``answered_data.py``).
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ if TYPE_CHECKING:
 
 LOOK_EVERY_S = 0.5
 LOOKING_SHARE = 0.02
-"""Most of its time that a site spends on listing a large folder."""
+"""The largest share of its time that a site spends on listing a large folder."""
 SETTLE_S = 2.0
 """Seconds without a change after which files count as completely written."""
 MID_LINE_SETTLE_S = 60.0
@@ -39,6 +43,16 @@ class DataVersion:
 
     summary: bytes | None
     rows: ComparedRows | None
+
+    @property
+    def is_read_by_code(self) -> bool:
+        """Whether the site's own code reads the files. It can do so again at any time."""
+        return self.summary is None
+
+    @property
+    def is_opaque(self) -> bool:
+        """Whether fedbus cannot read the files at all, and so cannot compare versions."""
+        return self.summary is None and self.rows is None
 
     def remember(self) -> None:
         """Record that the site answers on this version."""
@@ -63,7 +77,7 @@ class DataWatch:
         self._changed_at: float | None = None
         """When the site saw the latest change, unless it has read the files since then."""
         self._unreadable = ""
-        self._told: str | None = None
+        self._reported_reason: str | None = None
         self._ended_mid_line = self._ends_mid_line()
         self._version = self._read()
         self.usable: DataVersion | None = None
@@ -73,7 +87,7 @@ class DataWatch:
         with contextlib.suppress(OSError):
             age_s = time.time() - max(path.stat().st_mtime for path in self._paths)
             await asyncio.sleep(min(SETTLE_S, SETTLE_S - age_s))
-        if self._version.rows is None and self._version.summary is None:
+        if self._version.is_opaque:
             log.info("only your code can read %s, so the site cannot hold back a small change", self._setup.data)
         await self.look()
 
@@ -94,16 +108,18 @@ class DataWatch:
             if self._changed_at is None:
                 reason = self._reason_to_hold_back()
                 self.usable = None if reason else self._version
-                self._tell(reason)
+                self._report(reason)
             return listing_s
 
     def _reason_to_hold_back(self) -> str:
+        if self._unreadable:
+            return self._unreadable
         rows = self._version.rows
-        return self._unreadable or (rows.objection() if rows else "")
+        return rows.objection() if rows else ""
 
     async def _notice_change(self) -> None:
         # Code may write caches among files that only it can read.
-        if self._version.summary is None and self._version.rows is None:
+        if self._version.is_opaque:
             return
         stamp = await asyncio.to_thread(self._present_stamp)
         if stamp == self._stamp:
@@ -118,7 +134,8 @@ class DataWatch:
         if self._changed_at is None:
             return False
         is_cut_off = self._ends_mid_line() and not self._ended_mid_line
-        return time.monotonic() - self._changed_at >= (MID_LINE_SETTLE_S if is_cut_off else SETTLE_S)
+        settle_s = MID_LINE_SETTLE_S if is_cut_off else SETTLE_S
+        return time.monotonic() - self._changed_at >= settle_s
 
     async def _read_again(self) -> None:
         try:
@@ -145,25 +162,28 @@ class DataWatch:
         try:
             return DataVersion(summary, compare_rows(self._setup, self._folder))
         except Exception as error:
-            # Own code may read a format that fedbus does not know.
-            if summary is not None or had_rows or isinstance(error, WrongUsageError):
+            # Own code may read a format that fedbus does not support.
+            should_be_readable = summary is not None or had_rows
+            if should_be_readable or isinstance(error, WrongUsageError):
                 raise
             return DataVersion(None, None)
 
-    def _tell(self, reason: str) -> None:
-        if reason == self._told:
+    def _report(self, reason: str) -> None:
+        """Log and record why the data are held back, if that has changed. An empty reason releases them."""
+        if reason == self._reported_reason:
             return
         StudyBook(self._folder).note_held_back(reason)
         if reason:
             log.warning("the site holds back its data: %s", reason)
-        elif self._told:
+        elif self._reported_reason:
             log.info("the site no longer holds back its data")
-        self._told = reason
+        self._reported_reason = reason
 
     def _present_stamp(self) -> int:
         """Return a number that changes whenever a file is written, replaced, added or removed."""
         facts = set()
-        for file in (file for path in self._paths for file in self._files(path)):
+        files = (file for path in self._paths for file in self._files(path))
+        for file in files:
             with contextlib.suppress(OSError):
                 status = file.stat()
                 facts.add((file, status.st_size, status.st_mtime_ns, status.st_ctime_ns))

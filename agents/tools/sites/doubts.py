@@ -1,4 +1,7 @@
-"""Find the codes with which a site warns the coordinator about its scores. They tell nothing of its data's content."""
+"""Find the doubts that a site reports when it joins a run: codes that warn the coordinator about its scores.
+
+A doubt such as ``leak`` names only the kind of a finding of the data checks. The evidence stays at the site.
+"""
 
 from __future__ import annotations
 
@@ -69,6 +72,7 @@ def _fingerprint_of_files(setup: SiteSetup) -> str:
 
 
 def _has_changed(run: SiteRun, fingerprint: str) -> bool:
+    """Return whether the data have ever differed from the first ones of this run. The first call records those."""
     path = run.folder / _FIRST_DATA
     if not path.exists():
         write_atomically(path, fingerprint.encode())

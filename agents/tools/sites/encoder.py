@@ -1,4 +1,8 @@
-"""Encode the parts of a site's data as a run's schema and model describe them."""
+"""Encode a site's table, photos or texts as the inputs of a run's model.
+
+The coordinator has sent a schema, which names the columns, their encoding and the classes, so that all sites encode
+alike. The site checks it against its data, and encodes its two parts: the training data and the held-out data.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +16,9 @@ import numpy as np
 
 from fedbus.agents.tools.sites import table_fit
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.own_schema import note_mapped_values, write_own_schema
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import form_of, input_of
-from fedbus.bus.process.files import write_atomically
 from fedbus.data.class_names import as_classes
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PreparationError
@@ -26,19 +30,21 @@ from fedbus.data.images.writing import ImageSource, Target, origin_of, prepare
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import labels_of, vectors_like
 from fedbus.data.preparing.text_examples import texts_of, texts_to_classify, windows
-from fedbus.data.sites.mapping import own_headers, value_changes
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.origin import Origin
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, TableSchema, schema_file
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import Tokenizer, open_tokenizer
 from fedbus.data.wording import Note, count_of, listed, quoted
 
+_WINDOWS_PER_LENGTH = 8
+"""A window of running text starts at each eighth of the previous one, as with ``fedbus data prepare``."""
+
 
 class Encoder:
-    """Encodes the parts of a site's data. The examples still have their rare values."""
+    """Encodes the parts of a site's data. ``min_count.py`` removes the rare values afterwards."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun, source: SiteSource, note: Note) -> None:
         self._setup = setup
@@ -47,16 +53,19 @@ class Encoder:
         self._note = note
         self._graph = run.manifest if isinstance(run.manifest, ArtifactManifest) else None
         self._target: Target | None = None
+        """The format of the first part's photos, with the range of grey that the second part must use too."""
         self._has_own_schema = False
-        _note_mapped_values(setup, run, source)
+        note_mapped_values(setup, run, source)
 
     def examples(self, part: SitePart) -> Examples:
         """Return all examples of a part. Raise SiteProblemError or PreparationError if they do not fit the run."""
         self._run.check()
         examples = self._encoded(part)
-        if self._graph and examples.form != (form := form_of(self._graph.model)):
-            message = f"{self._setup.data} has {examples.form}, but the model takes {form}"
-            raise PreparationError(message, hint=table_fit.SCHEMA_HINT)
+        if self._graph:
+            form = form_of(self._graph.model)
+            if examples.form != form:
+                message = f"{self._setup.data} has {examples.form}, but the model takes {form}"
+                raise PreparationError(message, hint=table_fit.SCHEMA_HINT)
         self._check_classes(entry.label for entry in examples.entries)
         return examples
 
@@ -67,12 +76,14 @@ class Encoder:
             return self._prepared(part)
         if isinstance(part, Table) and table:
             return self._rows(part, table)
-        if isinstance(part, list) and schema and schema.image:
-            return self._images(part, schema.image)
-        if not isinstance(part, list) and schema and schema.kind == "windows":
-            return self._windows(part, schema)
-        if isinstance(part, Table) and schema and schema.kind == "texts":
-            return self._texts(part, schema)
+        if schema:
+            if isinstance(part, list):
+                if schema.image:
+                    return self._images(part, schema.image)
+            elif schema.kind == "windows":
+                return self._windows(part, schema)
+            elif isinstance(part, Table) and schema.kind == "texts":
+                return self._texts(part, schema)
         message = f"the run has no schema for data like {self._setup.data}"
         raise PreparationError(message, hint="ask the coordinator for a run with the result of fedbus site schema")
 
@@ -86,13 +97,16 @@ class Encoder:
             raise SiteProblemError("unknown_class", message, hint=table_fit.MAP_HINT)
 
     def _prepared(self, examples: Examples) -> Examples:
+        """Check examples that ``fedbus data prepare`` has encoded already."""
         dataset = self._run.dataset
         if dataset.table is not None:
-            wanted = dataset.table.value_names, dataset.table.label.name, dataset.scaling
-            if (
-                not examples.table
-                or (examples.table.value_names, examples.table.label.name, examples.scaling) != wanted
-            ):
+            fits_schema = (
+                examples.table is not None
+                and examples.table.value_names == dataset.table.value_names
+                and examples.table.label.name == dataset.table.label.name
+                and examples.scaling == dataset.scaling
+            )
+            if not fits_schema:
                 message = f"{self._setup.data} was not prepared with the run's schema"
                 raise PreparationError(message, hint="name the table itself, and not the prepared folder")
         if examples.table is not None:
@@ -101,7 +115,9 @@ class Encoder:
         return examples
 
     def _rows(self, table: Table, schema: TableSchema) -> Examples:
-        names = [*(column.name for column in schema.columns), schema.label.name, *filter(None, [schema.event])]
+        names = [*(column.name for column in schema.columns), schema.label.name]
+        if schema.event:
+            names.append(schema.event)
         table_fit.check_names_once(names)
         table_fit.check_allowed(self._source.contents, names, self._setup)
         table = table_fit.with_columns(table, names, self._setup)
@@ -130,8 +146,8 @@ class Encoder:
     def _images(self, images: list[ImageSource], image_format: ImageFormat) -> Examples:
         # Decoding takes long, so the classes are checked first.
         self._check_classes(image.label for image in images)
-        taken = self._graph and input_of(self._graph)
-        target = Target(taken.image, taken.resizing) if taken else Target(image_format, Resizing())
+        model_input = input_of(self._graph) if self._graph else None
+        target = Target(model_input.image, model_input.resizing) if model_input else Target(image_format, Resizing())
         with TemporaryDirectory(dir=self._run.folder) as folder:
             written = prepare(images, Path(folder), self._target or target, progress=lambda *_: self._run.check())
             self._target = replace(target, grey_range=written.grey_range)
@@ -141,11 +157,12 @@ class Encoder:
             return Examples(Dataset(Path(folder), written).examples, written.images, origin=origin_of(images, written))
 
     def _windows(self, part: Table | Texts, schema: ExampleSchema) -> Examples:
+        """Cut running text into overlapping windows, for a model that predicts the next token."""
         if isinstance(part, Table):
             table = self._table_of_texts(part, schema, [schema.text])
             part = join_texts(table.texts(schema.text, ""), [None] * len(table))
         tokens = self._tokens(schema)
-        return windows(part, self._tokenizer(), tokens=tokens, stride=max(1, tokens // 8))
+        return windows(part, self._tokenizer(), tokens=tokens, stride=max(1, tokens // _WINDOWS_PER_LENGTH))
 
     def _texts(self, table: Table, schema: ExampleSchema) -> Examples:
         table = self._table_of_texts(table, schema, [schema.text, schema.label])
@@ -157,7 +174,7 @@ class Encoder:
         return texts_to_classify(texts, self._tokenizer(), tokens=self._tokens(schema))
 
     def _table_of_texts(self, table: Table, schema: ExampleSchema, names: Sequence[str]) -> Table:
-        # The label of windows is no column, so the coordinator must not name one that then does not count as an input.
+        # Windows have no label column. A coordinator could name one to hide it from the check for other inputs.
         label = schema.label if schema.kind == "texts" else ""
         table_fit.check_text_allowed(self._source.contents, schema.text, label, self._setup)
         return table_fit.with_columns(table, names, self._setup)
@@ -171,30 +188,11 @@ class Encoder:
         return form_of(self._graph.model).shape[0] if self._graph else schema.tokens
 
 
-def _note_mapped_values(setup: SiteSetup, run: SiteRun, source: SiteSource) -> None:
-    run.own_values.unlink(missing_ok=True)
-    if changes := value_changes(source, setup.mapping):
-        sentence = f"the model knows only the values after --map, so replace in new rows too: {', '.join(changes)}"
-        write_atomically(run.own_values, sentence.encode())
-
-
-def write_own_schema(setup: SiteSetup, run: SiteRun, source: SiteSource, schema: TableSchema) -> None:
-    """Save the schema with the site's own headers, so that its export reads rows like those of its training."""
-    table = source.contents.table
-    in_file = own_headers(source, setup.mapping)
-    in_schema = table.naming(column.name for column in schema.columns).columns
-    headers = {name: in_file.get(mapped, mapped) for name, mapped in zip(in_schema, table.columns, strict=False)}
-    columns = [column.model_copy(update={"name": headers.get(column.name, column.name)}) for column in schema.columns]
-    own_schema = schema.model_copy(update={"columns": tuple(columns)})
-    scaling = run.dataset.scaling
-    if scaling is not None:
-        scaling = scaling.model_copy(update={"columns": own_schema.value_names})
-    write_atomically(run.own_schema, schema_file(own_schema, scaling).to_json())
-    _note_mapped_values(setup, run, source)
-
-
 def _with_gap(column: Column) -> Column:
-    """Fill gaps even if the schema does not. Skipping them, with enough gap codes, would leave only chosen rows."""
+    """Fill missing values, even if the schema would skip their rows.
+
+    Otherwise, a coordinator could declare nearly all values to be missing, so that only chosen rows remain.
+    """
     if isinstance(column, CategoryColumn) or column.gap is not None:
         return column
     return column.model_copy(update={"gap": 0.0})

@@ -1,9 +1,14 @@
-"""Export a run's last and best model at a site, with the code of ``fedbus model export``."""
+"""Export a finished run's last and best model at a site, with the code of ``fedbus model export``.
+
+That code reads from a bus, and a site has no access to the coordinator's. So it gets a bus in memory, with the events
+that the site has followed and the objects that it has downloaded.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,7 +16,7 @@ from fedbus.agents.runtime.run_control.run_lookup import find_models
 from fedbus.agents.tools.analysis.fit_tables import result_in
 from fedbus.agents.tools.analysis.model_export import check_folder, fetched_model, possible_formats, write_model
 from fedbus.agents.tools.analysis.report.write import recorded_to_view, write_site_report
-from fedbus.agents.tools.sites.learner import Vector
+from fedbus.agents.tools.sites.learner import SiteRun, Vector
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.weights import whole_model_roles
@@ -19,6 +24,7 @@ from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.process.files import replacing
+from fedbus.bus.schemas.values import Ref
 from fedbus.data.tables.schema import SchemaFile
 
 log = logging.getLogger(__name__)
@@ -39,23 +45,23 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         ExportFolderError: a folder has other files than an earlier export.
     """
     run = participant.run
-    started, manifest, folder = run.started, run.manifest, run.folder.parent
-    own = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
-    findings = run.own_findings.read_text("utf-8").splitlines() if run.own_findings.exists() else []
-    findings += [run.own_values.read_text("utf-8")] if run.own_values.exists() else []
-    doubts = [f"At this site, {line}." for line in findings]
-    roles = whole_model_roles(manifest) if isinstance(manifest, ArtifactManifest) else ()
-    shared = (started.artifacts, started.dataset, *(manifest.files[role].ref for role in roles))
-    if result := result_in(events):
-        shared += (result,)
+    started = run.started
+    folder = run.folder.parent
+    own_schema = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
+    doubts = _doubts(run)
+    shared = _shared_objects(run)
+    fit_result = result_in(events)
+    if fit_result:
+        shared.append(fit_result)
     elif started.config.fit:
         # The steps of a fit that has not converged are no models to use.
         return {}
-    found = asyncio.run(find_models(MemoryBus(events, MemoryObjects()), started))
+
+    found = asyncio.run(find_models(_bus_with(events, run, []), started))
     last = found.pick(None)
-    outs = {last: folder / "model"}
-    if found.best and found.best.round and not result:
-        outs.setdefault(found.best.round, folder / "best")
+    folders = {last: folder / "model"}
+    if found.best and found.best.round and not fit_result:
+        folders.setdefault(found.best.round, folder / "best")
     # A state can be a part of the model, like the batch norms of FedBN. The site deletes ``run.folder`` after this.
     state = participant.state_after(last) if started.config.code_digest else None
     if state:
@@ -65,17 +71,42 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         doubts.append(_STATE_WARNING)
 
     async def write(number: int, out: Path) -> Vector:
-        contents = {ref.sha256: run.file_of(ref).read_bytes() for ref in (*shared, found.models[number])}
-        async with fetched_model(MemoryBus(events, MemoryObjects(contents)), started, number) as model:
-            local = replace(model, table=own.table, scaling=own.scaling) if own else model
-            write_model(replace(local, doubts=(*local.doubts, *doubts)), out, possible_formats(model)[0])
+        bus = _bus_with(events, run, [*shared, found.models[number]])
+        async with fetched_model(bus, started, number) as model:
+            local = replace(model, doubts=(*model.doubts, *doubts))
+            if own_schema:
+                local = replace(local, table=own_schema.table, scaling=own_schema.scaling)
+            write_model(local, out, possible_formats(model)[0])
             return model.trained
 
-    for number, out in outs.items():
+    for number, out in folders.items():
         check_folder(out)
-        participant.learner.save(asyncio.run(write(number, out)), out)
-    if result:
-        contents = {ref.sha256: run.file_of(ref).read_bytes() for ref in shared}
-        recording = asyncio.run(recorded_to_view(MemoryBus(events, MemoryObjects(contents)), list(events)))
-        write_site_report(started.run, run.site, recording, outs[last])
-    return outs
+        parameters = asyncio.run(write(number, out))
+        participant.learner.save(parameters, out)
+    if fit_result:
+        recording = asyncio.run(recorded_to_view(_bus_with(events, run, shared), list(events)))
+        write_site_report(started.run, run.site, recording, folders[last])
+    return folders
+
+
+def _doubts(run: SiteRun) -> list[str]:
+    """Return the sentences about the site's data that the description of the model gets."""
+    findings = []
+    if run.own_findings.exists():
+        findings += run.own_findings.read_text("utf-8").splitlines()
+    if run.own_values.exists():
+        findings.append(run.own_values.read_text("utf-8"))
+    return [f"At this site, {finding}." for finding in findings]
+
+
+def _shared_objects(run: SiteRun) -> list[Ref]:
+    """Return the objects that the export of every round needs."""
+    refs = [run.started.artifacts, run.started.dataset]
+    if isinstance(run.manifest, ArtifactManifest):
+        refs += [run.manifest.files[role].ref for role in whole_model_roles(run.manifest)]
+    return refs
+
+
+def _bus_with(events: EventLog, run: SiteRun, refs: Sequence[Ref]) -> MemoryBus:
+    contents = {ref.sha256: run.file_of(ref).read_bytes() for ref in refs}
+    return MemoryBus(events, MemoryObjects(contents))

@@ -1,9 +1,24 @@
-"""Follow one run at a site: join it, train its tasks, score each of its models, and export the result."""
+"""Take a site through one run, from the coordinator's request to the exported model.
+
+``FollowedRun.follow`` goes through these steps:
+
+1. Read what the run asks for, and record it as a request for the site's operator.
+2. Wait until the operator has approved it, and until the data are usable.
+3. Read the data, and join the run.
+4. Score each model that the run publishes. Meanwhile, the site's WebSocket client calls ``train`` for each task.
+5. Export the last and the best model.
+
+Three things can interrupt them. After a *problem*, such as data that do not fit, the site reports its kind and stays
+out of the run. A *pause* means that the approval has ended or the data have changed. A *rewind* means that the
+coordinator was restored from a backup, and has lost events. After a pause or a rewind, the caller starts over with a
+new ``FollowedRun``.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 import hashlib
 import logging
 import shutil
@@ -13,8 +28,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
-
-from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.client.trainer import TaskGivenUpError
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError, check_task
@@ -26,8 +39,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.runtime.address import GatewayUnreachableError
-from fedbus.agents.runtime.gateway_connection import RequestRefusedError, patiently
+from fedbus.agents.runtime.gateway_connection import RequestRefusedError
 from fedbus.agents.tools.sites.audit import SENT_LOG
 from fedbus.agents.tools.sites.consent import DECISION_EVERY_S, Consent, PausedError
 from fedbus.agents.tools.sites.context import SiteContext
@@ -37,27 +49,38 @@ from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.agents.tools.sites.opening import check_noise, participant_with
 from fedbus.agents.tools.sites.participant import Measured, Participant
 from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
+from fedbus.agents.tools.sites.run_objects import UPGRADE_HINT, RunObjects
 from fedbus.agents.tools.sites.split_history import choose_split
 from fedbus.agents.tools.sites.study import describe_study
 from fedbus.agents.tools.sites.study_book import OPEN
 from fedbus.agents.tools.sites.study_request import run_request
 from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE
-from fedbus.bus.errors import FedbusError, ObjectCorruptError
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
 T = TypeVar("T")
-M = TypeVar("M", bound=BaseModel)
 WORK = ".work-"
 """Start of the name of a run's private folder. It exists from the site's consent until the model is exported."""
 REMIND_EVERY_S = 60.0
-"""Seconds after which the site says that a step is still running. The pause then doubles."""
+"""Seconds after which the site logs that a step is still running. The interval then doubles."""
 CHECK_EVERY_S = 0.5
 """Seconds between two checks whether a task that waits for its event is revoked."""
-_UPGRADE = "if the coordinator has a later version of fedbus, install that one"
+_MAX_COLUMN_NAME = 200
+"""Most characters of a column's name that an event can contain."""
 log = logging.getLogger(__name__)
+
+
+class _Stage(enum.Enum):
+    """How far ``FollowedRun.follow`` has come."""
+
+    PREPARING = enum.auto()
+    JOINED = enum.auto()
+    LEFT = enum.auto()
+    """The run has finished, the site has a problem, or the site is stopping."""
+    OUTDATED = enum.auto()
+    """The run was paused or rewound, or the gateway has refused it. Its tasks belong to a new object."""
 
 
 class FollowedRun:
@@ -71,32 +94,35 @@ class FollowedRun:
     def __init__(self, site: SiteContext, run: str) -> None:
         self._site = site
         self._run = run
-        self._participant: Participant | None = None
+        self._objects = RunObjects(site, self._check_active)
+        self._stage = _Stage.PREPARING
         self._busy = asyncio.Lock()
+        """Lets only one thread at a time work for this run."""
         self._decided = asyncio.Event()
-        """Is set when the site has joined the run or left it, or waits."""
-        self._is_stopped = False
-        self._is_outdated = False
-        """Whether the run has ended here because the coordinator has lost its events, or for a pause."""
-        self._consent: Consent | None = None
+        """Is set once a task can be answered: the site has joined the run or left it, or is waiting."""
         self._waiting: Waiting | None = None
+        """The reason for waiting that the coordinator last got, until the site joins."""
+        self._consent: Consent | None = None
         self._version: DataVersion | None = None
         """The data on which the site answers. A run keeps those that it has read, even if the files change."""
-        self._has_joined = False
-        self._loop = asyncio.get_running_loop()
+        self._participant: Participant | None = None
         self.feed = RunFeed(site.gateway, run)
         self.problem: SiteProblemError | None = None
 
     @property
-    def _work(self) -> Path:
+    def _work_folder(self) -> Path:
         # Another coordinator can have a run of the same name.
         identity = hashlib.sha256(self.feed.start_id.encode()).hexdigest()[:12]
         return self._site.folder / self._run / f"{WORK}{identity}"
 
     @property
+    def _has_left(self) -> bool:
+        return self._stage in (_Stage.LEFT, _Stage.OUTDATED)
+
+    @property
     def takes_part(self) -> bool:
         """Whether the site has joined the run, and has not left it."""
-        return self._has_joined and not self._is_stopped and self.problem is None
+        return self._stage is _Stage.JOINED and self.problem is None
 
     def check_consent(self) -> None:
         """Raise PausedError if nothing that depends on the data may leave for this run now."""
@@ -104,7 +130,7 @@ class FollowedRun:
             self._consent.check()
         # Own code can read its file again at any time.
         version = self._version
-        if version and version.summary is None and version is not self._site.data.usable:
+        if version and version.is_read_by_code and version is not self._site.data.usable:
             raise PausedError("the data have changed")
 
     async def follow(self) -> RunFinished | None:
@@ -116,35 +142,45 @@ class FollowedRun:
             RequestRefusedError: the gateway has no such run for this site, or refuses the token.
         """
         try:
-            async with background(self.feed.read()):
-                await self.feed.caught_up.wait()
-                try:
-                    await self._take_part()
-                except PausedError:
-                    raise
-                except Exception as error:
-                    if isinstance(error, RequestRefusedError) and error.concerns_token:
-                        raise
-                    self._fail(error)
-                if self.problem is None:
-                    return self.feed.finished
-                # A refused message or a missing model can be the first sign of a restore, and is no problem then.
-                await self.feed.check_history()
-            if self.feed.finished is None:
-                await self._report(self.problem)
-            return None
+            return await self._follow_feed()
         except (RunRewoundError, PausedError, RequestRefusedError):
-            self._is_outdated = True
+            self._stage = _Stage.OUTDATED
             raise
         finally:
-            self._is_stopped = True
-            self._decided.set()
-            if self._participant is not None:
-                self._participant.learner.close()
-                self._participant = None
+            self._leave()
+
+    async def _follow_feed(self) -> RunFinished | None:
+        """Take part while the run's events are read. Any error but a pause or a refused token becomes a problem."""
+        async with background(self.feed.read()):
+            await self.feed.caught_up.wait()
+            try:
+                await self._take_part()
+            except PausedError:
+                raise
+            except Exception as error:
+                if isinstance(error, RequestRefusedError) and error.concerns_token:
+                    raise
+                self._fail(error)
+            if self.problem is None:
+                return self.feed.finished
+            # A refused message or a missing model can be the first sign of a rewind, and is no problem then.
+            await self.feed.check_history()
+        if self.feed.finished is None:
+            await self._report(self.problem)
+        return None
+
+    def _leave(self) -> None:
+        if self._stage is not _Stage.OUTDATED:
+            self._stage = _Stage.LEFT
+        self._decided.set()
+        if self._participant is not None:
+            self._participant.learner.close()
+            self._participant = None
 
     async def _report(self, problem: SiteProblemError) -> None:
-        refusal = UserJoined(run=self._run, user=self._site.name, problem=problem.problem, column=problem.column[:200])
+        """Send the kind of a problem to the coordinator. Its message stays at the site, because it can quote data."""
+        column = problem.column[:_MAX_COLUMN_NAME]
+        refusal = UserJoined(run=self._run, user=self._site.name, problem=problem.problem, column=column)
         try:
             await self._site.gateway.send(refusal, self.check_consent)
         except RequestRefusedError as error:
@@ -153,8 +189,43 @@ class FollowedRun:
             log.warning("%s: cannot tell the coordinator of the problem: %s", self._run, error.message)
 
     async def _take_part(self) -> None:
-        site = self._site
+        """Go through the five steps. A run that has finished while the site was away needs only the first and last."""
         run = await self._in_thread("reading the study", self._read_study)
+        consent = await self._enter_request(run)
+        self._consent = consent
+        version = await self._await_permission(consent)
+        if version:
+            async with background(self._watch_consent()):
+                participant = await self._read_data(version, run)
+                if self.feed.finished is None:
+                    await self._join(participant)
+                self._decided.set()
+                await self._score_models(participant)
+        if self.feed.finished is not None and self.problem is None:
+            await self._finish(run, consent, self.feed.finished)
+
+    # Step 1: the request
+
+    def _read_study(self) -> SiteRun:
+        """Return what the run asks for. Neither this nor its errors depend on the site's data."""
+        site = self._site
+        started = self.feed.started
+        if started is None:
+            raise SiteProblemError("failed", "this site cannot read the start of the run", hint=UPGRADE_HINT)
+        if site.only_run not in (None, self._run):
+            raise SiteProblemError("other_run", f"this site takes part only in {site.only_run}")
+        if not site.policy.accepts_plain_runs and not contents_of(started).helpers:
+            raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
+        dataset = self._objects.document(RunDataset, started.dataset)
+        manifest_file = self._objects.file_of(started.artifacts)
+        manifest = parse_manifest(started.config.kind, manifest_file.read_bytes(), started.config.fit)
+        return SiteRun(
+            site.name, started, dataset, manifest, self._work_folder, self._objects.file_of, self._check_active
+        )
+
+    async def _enter_request(self, run: SiteRun) -> Consent:
+        """Record the request for the operator. Raise SiteProblemError if the site's privacy budget rules it out."""
+        site = self._site
         request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
         consent = Consent(site.book, site.book.enter(request))
         for misfit in request.misfits:
@@ -162,19 +233,16 @@ class FollowedRun:
         if self.feed.finished is None:
             # No approval could help, and this refusal says nothing about the data.
             check_noise(site.setup, run)
-        self._consent = consent
-        if version := await self._await_permission(consent):
-            async with background(self._watch_consent()):
-                await self._answer(await self._open_on(version, run))
-        if self.feed.finished is not None and self.problem is None:
-            await self._finish(run, consent, self.feed.finished)
+        return consent
+
+    # Step 2: the permission
 
     async def _await_permission(self, consent: Consent) -> DataVersion | None:
         """Return the data once the run is approved and they are usable, or None if the run ends before that."""
         site = self._site
         await site.data.look()
         while self.feed.finished is None:
-            waiting = consent.lacking or (None if site.data.usable else "held_back")
+            waiting = consent.why_waiting(has_usable_data=site.data.usable is not None)
             if waiting is None:
                 return site.data.usable
             if waiting != self._waiting:
@@ -191,7 +259,9 @@ class FollowedRun:
             self.check_consent()
             await asyncio.sleep(DECISION_EVERY_S)
 
-    async def _open_on(self, version: DataVersion, run: SiteRun) -> Participant:
+    # Step 3: the data
+
+    async def _read_data(self, version: DataVersion, run: SiteRun) -> Participant:
         """Read the data for the run. If the files have changed meanwhile, not even a problem with them counts."""
         try:
             self._participant = await self._in_thread("reading the data", partial(self._open, run))
@@ -208,11 +278,39 @@ class FollowedRun:
         if self._site.data.usable is not version:
             raise PausedError("the data have changed")
 
-    async def _answer(self, participant: Participant) -> None:
+    def _open(self, run: SiteRun) -> Participant:
+        """Create the run's work folder, and return a participant that has read the data."""
+        site = self._site
+        folder = self._work_folder
+        untrained = run.manifest.files[TRAINABLE].sha256
+        run = replace(run, split_file=choose_split(site.folder / SENT_LOG, folder, run.started, untrained))
+        is_new = not folder.exists()
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        try:
+            return participant_with(site.setup, run, site.open_learner(site.setup, run))
+        except Exception:
+            # After a restart, the site would take the folder for that of a run which it has joined.
+            if is_new:
+                shutil.rmtree(folder)
+            raise
+
+    async def _join(self, participant: Participant) -> None:
+        for line in describe_study(participant.run):
+            log.info("%s: %s", self._run, line)
+        joined = participant.joined
+        await self._site.gateway.send(joined, self.check_consent)
+        self._stage = _Stage.JOINED
+        self._waiting = None
+        self._site.book.note_progress(self._run, "running")
+        counts = ""
+        if joined.examples:
+            counts = f" with {joined.examples:,} examples, and {joined.held_out or 0:,} held out"
+        log.info("%s: joined%s", self._run, counts)
+
+    # Step 4: the rounds
+
+    async def _score_models(self, participant: Participant) -> None:
         feed = self.feed
-        if feed.finished is None:
-            await self._join(participant)
-        self._decided.set()
         while feed.finished is None and self.problem is None:
             feed.changed.clear()
             if feed.unscored:
@@ -220,66 +318,13 @@ class FollowedRun:
             else:
                 await feed.changed.wait()
 
-    async def _join(self, participant: Participant) -> None:
-        for line in describe_study(participant.run):
-            log.info("%s: %s", self._run, line)
-        joined = participant.joined
-        await self._site.gateway.send(joined, self.check_consent)
-        self._has_joined = True
-        self._waiting = None
-        self._site.book.note_progress(self._run, "running")
-        counts = f" with {joined.examples:,} examples, and {joined.held_out or 0:,} held out" if joined.examples else ""
-        log.info("%s: joined%s", self._run, counts)
-
-    async def _finish(self, run: SiteRun, consent: Consent, finished: RunFinished) -> None:
-        log.info("%s: %s", self._run, ": ".join(filter(None, (finished.status, finished.reason))))
-        if finished.rounds and not consent.lacking:
-            if self._participant is None:
-                # Nothing leaves any more, so data that are held back will do.
-                self._participant = await self._in_thread("reading the data", partial(self._open, run))
-            export = partial(export_models, self.feed.events, self._participant)
-            for number, out in (await self._in_thread("the export", export)).items():
-                log.info("%s: the model of round %d is in %s", self._run, number, out)
-            if finished.status == "completed" and (model := self.feed.newest_model):
-                scores = await self._in_thread("scoring", partial(self._participant.own_scores, model))
-                for name, score in scores.items():
-                    log.info("%s: exact scores that stay here, %s: %s", self._run, name, _in_words(score))
-        shutil.rmtree(self._work, ignore_errors=True)
-
-    def _read_study(self) -> SiteRun:
-        """Return what the run asks for. Neither this nor its errors depend on the site's data."""
-        site, started = self._site, self.feed.started
-        if started is None:
-            raise SiteProblemError("failed", "this site cannot read the start of the run", hint=_UPGRADE)
-        if site.only_run not in (None, self._run):
-            raise SiteProblemError("other_run", f"this site takes part only in {site.only_run}")
-        if not site.policy.accepts_plain_runs and not contents_of(started).helpers:
-            raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
-        dataset = self._document(RunDataset, started.dataset)
-        manifest = parse_manifest(
-            started.config.kind, self._file_of(started.artifacts).read_bytes(), started.config.fit
-        )
-        return SiteRun(site.name, started, dataset, manifest, self._work, self._file_of, self._check)
-
-    def _open(self, run: SiteRun) -> Participant:
-        site = self._site
-        split_file = choose_split(site.folder / SENT_LOG, self._work, run.started, run.manifest.files[TRAINABLE].sha256)
-        is_new = not self._work.exists()
-        self._work.mkdir(mode=0o700, parents=True, exist_ok=True)
-        run = replace(run, split_file=split_file)
-        try:
-            return participant_with(site.setup, run, site.open_learner(site.setup, run))
-        except Exception:
-            if is_new:
-                shutil.rmtree(self._work)
-            raise
-
     async def _score_next(self, participant: Participant) -> None:
+        """Score the oldest model that has no answer yet, and send the result."""
         number, model = min(self.feed.unscored.items())
         del self.feed.unscored[number]
 
         def check() -> None:
-            self._check()
+            self._check_active()
             if self.feed.finished is not None:
                 raise TaskGivenUpError("the run is over")
 
@@ -297,11 +342,8 @@ class FollowedRun:
         await self._site.gateway.send(measured.message, self.check_consent)
         if measured.message.event.problem == "last_only":
             log.info("%s: round %d is done", self._run, number)
-            return
-        parts = [_in_words(measured.score)] if measured.score else []
-        parts += [f"alone: {_in_words(measured.alone)}"] if measured.alone else []
-        parts += [f"no scores are sent, because {PROBLEMS[why]}"] if (why := measured.message.event.problem) else []
-        log.info("%s: round %d at this site: %s", self._run, number, "; ".join(parts))
+        else:
+            log.info("%s: round %d at this site: %s", self._run, number, _round_in_words(measured))
 
     async def train(self, task: TaskAssigned, check: Callable[[], None]) -> TaskUpload:
         """Train a task, and mask its update if the run is protected. ``check`` raises once the task is revoked.
@@ -312,76 +354,106 @@ class FollowedRun:
             RunRewoundError: the coordinator has lost events of the run. Pass the task to its new object.
         """
 
-        def check_both() -> None:
-            self._check()
-            check()
-
-        def work(participant: Participant) -> TaskUpload:
-            assert self._consent is not None
-            spec = self._document(TaskSpec, task.spec)
-            helpers = check_task(task, spec, self._site.policy)
-            self._consent.admit_task(participant.run.started, task, spec, helpers)
-            return uploads_for(spec, helpers).encode(task, participant.train(task, spec, check_both))
-
         await self._decided.wait()
         if self._waiting:
             # The client trains one task at a time, so a task that waited here would hold up the other runs.
             raise ProtectionRefusedError(PROBLEMS[self._waiting])
-        # After a restore, a task can arrive before the feed has shown that the site's view of the run is outdated.
+        # After a rewind, a task can arrive before the feed has shown that the site's view of the run is outdated.
         await self._wait_until(lambda: self.feed.has_task(task) or self.problem is not None, check)
-        if (participant := self._participant) is not None and self.takes_part:
+        if self._participant is not None and self.takes_part:
+            work = partial(self._trained_upload, self._participant, task, check)
             try:
-                return await self._compute(f"training round {task.round}", lambda: work(participant))
+                return await self._compute(f"training round {task.round}", work)
             except PausedError as pause:
                 raise ProtectionRefusedError(pause.message) from None
             except TaskGivenUpError:
-                if self.problem is None and not self._is_stopped:
+                is_revoked = self.problem is None and not self._has_left
+                if is_revoked:
                     raise
             except Exception as error:
                 self._fail(error)
-        # Only then is it known whether a restore has caused the problem.
-        await self._wait_until(lambda: self._is_stopped, check)
-        if self._is_outdated:
-            raise RunRewoundError
-        # A restore can reopen a run that the site has left, and its task can arrive before the list of runs does.
+        raise await self._why_not_trained(check)
+
+    def _trained_upload(self, participant: Participant, task: TaskAssigned, check: Callable[[], None]) -> TaskUpload:
+        """Check a task against the site's policy and the approval, train it, and encode the update."""
+
+        def check_both() -> None:
+            self._check_active()
+            check()
+
+        assert self._consent is not None
+        spec = self._objects.document(TaskSpec, task.spec)
+        helpers = check_task(task, spec, self._site.policy)
+        self._consent.admit_task(participant.run.started, task, spec, helpers)
+        uploads = uploads_for(spec, helpers)
+        return uploads.encode(task, participant.train(task, spec, check_both))
+
+    async def _why_not_trained(self, check: Callable[[], None]) -> Exception:
+        """Return the error for a task of a run in which the site no longer takes part."""
+        # Only the end of `follow` shows whether a rewind has caused the problem.
+        await self._wait_until(lambda: self._has_left, check)
+        if self._stage is _Stage.OUTDATED:
+            return RunRewoundError()
+        # A rewind can reopen a run that the site has left, and its task can arrive before the list of runs does.
         await self.feed.check_history()
         if self.problem is None or self.feed.finished is not None:
-            raise TaskGivenUpError("the run is over")
-        if self._consent and (waiting := self._consent.lacking):
-            raise ProtectionRefusedError(PROBLEMS[waiting])
-        raise ProtectionRefusedError(PROBLEMS[self.problem.problem])
+            return TaskGivenUpError("the run is over")
+        # Without an approval, not even the kind of the problem may leave.
+        waiting = self._consent.lacking if self._consent else None
+        return ProtectionRefusedError(PROBLEMS[waiting or self.problem.problem])
 
     async def _wait_until(self, holds: Callable[[], bool], check: Callable[[], None]) -> None:
         """Return when a condition holds or the site has left the run. ``check`` can end the wait with an error."""
-        while not (holds() or self._is_stopped):
+        while not (holds() or self._has_left):
             check()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_EVERY_S):
                     await self.feed.next_event()
 
+    # Step 5: the export
+
+    async def _finish(self, run: SiteRun, consent: Consent, finished: RunFinished) -> None:
+        outcome = f"{finished.status}: {finished.reason}" if finished.reason else finished.status
+        log.info("%s: %s", self._run, outcome)
+        if finished.rounds and not consent.lacking:
+            if self._participant is None:
+                # Nothing leaves any more, so data that are held back will do.
+                self._participant = await self._in_thread("reading the data", partial(self._open, run))
+            await self._export(self._participant)
+            if finished.status == "completed" and self.feed.newest_model:
+                await self._log_own_scores(self._participant, self.feed.newest_model)
+        shutil.rmtree(self._work_folder, ignore_errors=True)
+
+    async def _export(self, participant: Participant) -> None:
+        folders = await self._in_thread("the export", partial(export_models, self.feed.events, participant))
+        for number, folder in folders.items():
+            log.info("%s: the model of round %d is in %s", self._run, number, folder)
+
+    async def _log_own_scores(self, participant: Participant, model: Ref) -> None:
+        scores = await self._in_thread("scoring", partial(participant.own_scores, model))
+        for name, score in scores.items():
+            log.info("%s: exact scores that stay here, %s: %s", self._run, name, _in_words(score))
+
+    # Shared by all steps
+
     def _fail(self, error: Exception) -> None:
-        """Keep the first problem. No text of an error leaves the site, because it can quote data."""
-        if self.problem is None and not self._is_outdated:
-            if isinstance(error, SiteProblemError):
-                self.problem = error
-            elif isinstance(error, FedbusError):
-                is_demand = isinstance(error, ProtectionRefusedError | StatementError)
-                self.problem = SiteProblemError(
-                    "unprotected" if is_demand else "failed", error.message, hint=error.hint
-                )
-            else:
+        """Keep the first error as the run's problem, and wake ``_score_models`` so that it ends."""
+        if self.problem is None and self._stage is not _Stage.OUTDATED:
+            if not isinstance(error, FedbusError):
                 log.error("%s: unexpected error", self._run, exc_info=error)
-                self.problem = SiteProblemError("failed", f"{type(error).__name__}: {error}")
+            self.problem = _as_problem(error)
         self.feed.changed.set()
 
     async def _compute(self, step: str, work: Callable[[], T]) -> T:
         """Return an answer for the coordinator. Raise PausedError if own code may have read a changed file for it."""
         answer = await self._in_thread(step, work)
-        if self._version and self._version.summary is None:
+        if self._version and self._version.is_read_by_code:
             await self._check_unchanged(self._version)
         return answer
 
     async def _in_thread(self, step: str, work: Callable[[], T]) -> T:
+        """Do slow work outside of the event loop. The log names ``step`` if it takes minutes."""
+
         async def remind() -> None:
             began = time.monotonic()
             while True:
@@ -389,36 +461,38 @@ class FollowedRun:
                 log.info("%s: %s has taken %.0f min so far", self._run, step, (time.monotonic() - began) / 60)
 
         async with self._busy, background(remind()):
-            self._check()
+            self._check_active()
             return await asyncio.to_thread(work)
 
-    def _check(self) -> None:
-        if self._is_stopped or self.problem:
+    def _check_active(self) -> None:
+        if self._has_left or self.problem:
             raise TaskGivenUpError("the site has left the run")
 
-    def _document(self, kind: type[M], ref: Ref) -> M:
-        """Return a JSON object of the run. An unknown field is a problem, because it can change the training."""
-        try:
-            return kind.model_validate_json(self._file_of(ref).read_bytes())
-        except ValidationError as error:
-            message = f"this site cannot read the run's {kind.__name__}: {describe_error(error)}"
-            raise SiteProblemError("failed", message, hint=_UPGRADE) from None
 
-    def _file_of(self, ref: Ref) -> Path:
-        """Return the file with an object. Call this in a thread, which waits for as long as the gateway is away."""
-        return asyncio.run_coroutine_threadsafe(patiently(partial(self._download, ref)), self._loop).result()
+def _as_problem(error: Exception) -> SiteProblemError:
+    match error:
+        case SiteProblemError():
+            return error
+        case ProtectionRefusedError() | StatementError():
+            return SiteProblemError("unprotected", error.message, hint=error.hint)
+        case FedbusError():
+            return SiteProblemError("failed", error.message, hint=error.hint)
+    return SiteProblemError("failed", f"{type(error).__name__}: {error}")
 
-    async def _download(self, ref: Ref) -> Path:
-        self._check()
-        try:
-            return await self._site.objects.path(ref)
-        except ObjectCorruptError as error:
-            # Such bytes come from a proxy. The gateway sends no object that does not have its digest.
-            raise GatewayUnreachableError(error.message) from None
+
+def _round_in_words(measured: Measured) -> str:
+    parts = []
+    if measured.score:
+        parts.append(_in_words(measured.score))
+    if measured.alone:
+        parts.append(f"alone: {_in_words(measured.alone)}")
+    if problem := measured.message.event.problem:
+        parts.append(f"no scores are sent, because {PROBLEMS[problem]}")
+    return "; ".join(parts)
 
 
 def _in_words(score: Score) -> str:
-    known = [score.metric.named(score.value)] if score.value is not None else []
+    parts = [score.metric.named(score.value)] if score.value is not None else []
     others = {"loss": score.loss, "AUC": score.auc, **score.metrics}
-    known += [f"{name} {value:.4g}" for name, value in others.items() if value is not None]
-    return ", ".join(known)
+    parts += [f"{name} {value:.4g}" for name, value in others.items() if value is not None]
+    return ", ".join(parts)

@@ -1,4 +1,7 @@
-"""Train and evaluate the graph of a run's model on a site's data, with the engines of all native clients."""
+"""Train and evaluate a run's ONNX model (its graph) on a site's data, with the engines of all native clients.
+
+This is the learner of a site without own code. If no class has ``--min-count`` examples, it sends empty updates.
+"""
 
 from __future__ import annotations
 
@@ -26,15 +29,22 @@ class GraphLearner:
     """A ``SiteLearner`` that needs no code. ``examples`` are those for training and the held-out ones."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
-        training, held_out, self._halves, self._has_full_class = read_site_examples(setup, run)
+        data = read_site_examples(setup, run)
+        training = data.training
+        held_out = data.held_out
+        self._halves = data.halves
+        self._has_full_class = data.has_full_class
+        self._training_examples = training.examples
         self.examples = training, held_out
         manifest = run.manifest
         assert isinstance(manifest, ArtifactManifest)
         assert training.labels is not None
         assert held_out.labels is not None
         self.sizes = len(training.labels), len(held_out.labels)
-        self._labels, self._tensors = tuple(training.labels.tolist()), manifest.trainable
-        self._type, choice = open_task_type(run.started.config.kind, manifest.model), choose(offered=manifest.offered)
+        self._labels = tuple(training.labels.tolist())
+        self._tensors = manifest.trainable
+        self._type = open_task_type(run.started.config.kind, manifest.model)
+        choice = choose(offered=manifest.offered)
         self._files = {role: run.file_of(file.ref) for role, file in choice.files(manifest).items()}
         self._engine = open_remembering(manifest, self._files, choice=choice)
         self._scorer = HeldOutScorer(
@@ -43,8 +53,10 @@ class GraphLearner:
         self._pass_frozen_layers(run.check)
 
     def _pass_frozen_layers(self, check: Callable[[], None]) -> None:
-        """Let the engine remember the features. That can take minutes, and the site can stop here."""
-        for example in self.examples[0].examples if self._engine.has_frozen_layers else ():
+        """Let the engine cache the outputs of the frozen layers. That can take minutes, and the site can stop here."""
+        if not self._engine.has_frozen_layers:
+            return
+        for example in self._training_examples:
             check()
             self._engine.features(self._type.inputs(example[None]))
 
@@ -52,10 +64,12 @@ class GraphLearner:
         """Train on all training examples. Return an empty update if it would describe too few of them."""
         if not self._has_full_class:
             nothing = np.zeros(len(parameters), np.float32)
-            return Trained(nothing, self.sizes[0], encode_state(nothing) if task.spec.has_control else None)
-        spec, end = task.spec, time.monotonic() + (task.spec.time_limit_s or math.inf)
+            zero_control = encode_state(nothing) if task.spec.has_control else None
+            return Trained(nothing, len(self._labels), zero_control)
+        spec = task.spec
+        deadline = time.monotonic() + (spec.time_limit_s or math.inf)
         # This task is never published, so the event's limit on the number of labels does not apply.
-        own = TaskAssigned.model_construct(
+        assigned = TaskAssigned.model_construct(
             run=spec.run,
             round=spec.round,
             user="",
@@ -66,13 +80,17 @@ class GraphLearner:
         )
         state = decode_state(task.state, len(parameters)) if task.state else None
         vectors = UserVectors(state, task.control, personal_parameters(self._tensors, spec.personal))
-        examples, base = self.examples[0].examples, np.array(parameters)
-        inputs = TaskInputs(own, spec, examples, base, lambda _: time.monotonic() >= end, vectors, predicts=False)
+        examples = self._training_examples
+        base = np.array(parameters)
+        inputs = TaskInputs(
+            assigned, spec, examples, base, lambda _: time.monotonic() >= deadline, vectors, predicts=False
+        )
         result = run_task(inputs, self._type, self._engine, lambda _: task.check(), time.monotonic)
-        return Trained(result.delta, len(examples), None if result.state is None else encode_state(result.state))
+        new_state = None if result.state is None else encode_state(result.state)
+        return Trained(result.delta, len(examples), new_state)
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
-        """Return the sums of both halves of the held-out examples."""
+        """Return the sums of both halves of the held-out examples. One chooses the best round, and one scores it."""
         labels = self._scorer.labels
         if self._halves is None:
             return "too_few"

@@ -1,4 +1,8 @@
-"""Answer a run with class sums at a site, and solve the head that the site would have alone."""
+"""Do a site's work in a run with class sums, in which the coordinator solves a linear head without any training.
+
+A frozen encoder turns each example into a vector of features. The site sends the sum of these vectors for each class,
+and their Gram matrix. For comparison, it also solves the head that its own sums would give alone.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,7 @@ class HeadLearner(GraphLearner):
         for start in range(0, count, _EXAMPLES_AT_ONCE):
             check()
             batch = slice(start, start + _EXAMPLES_AT_ONCE)
-            features = UserFeatures(self._type, self._engine, self.examples[0].examples[batch]).at(slice(None))
+            features = UserFeatures(self._type, self._engine, self._training_examples[batch]).at(slice(None))
             self._sums += ClassSums.of(features, self._labels[batch], self._shape.classes, with_gram=True)
 
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
@@ -52,7 +56,7 @@ class HeadLearner(GraphLearner):
         if task.spec.sums != self._shape.sums(with_gram=True):
             hint = "ask the coordinator whether your versions differ"
             raise SiteProblemError("failed", "the task does not ask for the sums of the run's head", hint=hint)
-        return Trained(NO_DELTA, self.sizes[0], sums=self._sums.integers())
+        return Trained(NO_DELTA, len(self._labels), sums=self._sums.integers())
 
     def head_alone(self) -> Vector:
         """Return the model that the run would have with no other site."""

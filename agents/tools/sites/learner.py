@@ -1,4 +1,8 @@
-"""Define what a site brings to its runs, and the interface of the objects that train on its data."""
+"""Define the interface of a site's learners, the objects that train and evaluate on its data.
+
+A learner is made from the options of ``fedbus site join`` (``SiteSetup``) and from what one run asks for (``SiteRun``).
+``opening.py`` chooses it: there is one for ONNX models, for the site's own code, for fits, and for class sums.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,8 @@ class SiteProblemError(FedbusError):
 
     def __init__(self, problem: Problem, message: str, *, hint: str = "", column: str = "") -> None:
         super().__init__(message, hint=hint)
-        self.problem, self.column = problem, column
+        self.problem = problem
+        self.column = column
 
 
 @dataclass(frozen=True)
@@ -130,9 +135,9 @@ class LocalTask:
 
 
 class Trained(NamedTuple):
-    """The trained minus the given parameters, the number of examples, and any new state and metrics.
+    """The result of a training. ``delta`` is the trained parameters minus those that the learner got.
 
-    A fit and a run with class sums have ``sums`` in fixed point, and an empty delta.
+    A model that the coordinator solves from sums has an empty delta, and ``sums`` as fixed-point integers.
     """
 
     delta: Vector

@@ -1,4 +1,8 @@
-"""Apply a site's `--min-count` to its encoded examples, so that no input and no class rests on fewer rows."""
+"""Apply a site's ``--min-count`` to its encoded examples, so that no input and no class rests on fewer rows.
+
+An update would reveal a row that is alone with its class or with a value. So rare values are merged with frequent ones,
+and the examples of rare classes are replaced by copies of others. A class with enough examples is called full.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
 from fedbus.data.sites.content_keys import Keys, text_keys, value_keys
 from fedbus.data.sites.rare_values import merge_rare_inputs, merge_rare_quantities
-from fedbus.data.tables.schema import QuantityLabel
+from fedbus.data.tables.schema import QuantityLabel, TableSchema
 from fedbus.data.wording import Note, count_of, listed
 
 _UNKNOWN = -1
@@ -60,39 +64,55 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     held_out = training.at(np.arange(0))
     if len(parts) > 1:
         held_out = _labelled(parts[1], classes, setup, note)
-    schema = first.table
-    if schema is not None and first.origin is None:
-        # The model's flags for gaps follow the run's schema, which may differ from that of prepared data.
-        schema = run.dataset.table or schema
-    quantity = schema.label if schema and isinstance(schema.label, QuantityLabel) else None
-    if isinstance(run.manifest, ArtifactManifest) and not traits_of(run.started.config.kind).quantity:
-        quantity = None
+    schema = _schema_of(first, run)
+    quantity = _quantity_in(schema, run)
 
-    # Own code may need each class, and the labels of windows are the text itself.
+    # Own code may need each class, a quantity has no real classes, and the labels of windows are the text itself.
     are_windows = first.form.name == "tokens" and not first.vocabulary
-    fewest = 1 if setup.code or quantity or are_windows else setup.min_count
+    keeps_rare_classes = setup.code or quantity or are_windows
+    fewest = 1 if keeps_rare_classes else setup.min_count
     is_full = _counts(training, classes) >= fewest
     if len(training.labels) < setup.min_count and not setup.code:
         is_full[:] = False
     if not is_full.any():
         return _without_full_class(training, held_out, setup)
     is_scored = is_full | (_counts(held_out, classes) >= fewest)
-    kept = [_of_classes(training, is_full), _of_classes(held_out, is_scored)]
-    if rare := len(training.labels) - len(kept[0].labels):
+    kept_training = _of_classes(training, is_full)
+    kept_held_out = _of_classes(held_out, is_scored)
+    if rare := len(training.labels) - len(kept_training.labels):
         note(
             f"{count_of(rare, 'training example')} of classes with fewer than {setup.min_count} examples "
             "(--min-count) are replaced by copies of other examples"
         )
 
     if schema is not None and setup.min_count > 1:
-        if changed := merge_rare_inputs([part.values for part in kept], schema, first.scaling, setup.min_count):
+        values = [kept_training.values, kept_held_out.values]
+        if changed := merge_rare_inputs(values, schema, first.scaling, setup.min_count):
             note(f"rare values of {listed(changed, 20)} join values that {setup.min_count} rows share (--min-count)")
         if quantity:
             # Held-out quantities stay as they are, or the scores would be wrong.
-            kept[0].labels = merge_rare_quantities(kept[0].labels, quantity, setup.min_count)
-    training = _filled_up(kept[0], len(training.labels))
-    held_out = _filled_up(kept[1], len(held_out.labels))
+            kept_training.labels = merge_rare_quantities(kept_training.labels, quantity, setup.min_count)
+    training = _filled_up(kept_training, len(training.labels))
+    held_out = _filled_up(kept_held_out, len(held_out.labels))
     return Guarded(_dataset(training), _dataset(held_out), held_out.keys, has_full_class=True)
+
+
+def _schema_of(examples: Examples, run: SiteRun) -> TableSchema | None:
+    """Return the schema by which the model reads these examples, if they are rows of a table."""
+    is_prepared_table = examples.table is not None and examples.origin is None
+    if is_prepared_table and run.dataset.table:
+        # The model's flags for missing values follow the run's schema, which may differ from that of prepared data.
+        return run.dataset.table
+    return examples.table
+
+
+def _quantity_in(schema: TableSchema | None, run: SiteRun) -> QuantityLabel | None:
+    """Return the label if it is a quantity, unless the run's model treats its values as classes."""
+    if schema is None or not isinstance(schema.label, QuantityLabel):
+        return None
+    if isinstance(run.manifest, ArtifactManifest) and not traits_of(run.started.config.kind).quantity:
+        return None
+    return schema.label
 
 
 def _labelled(examples: Examples, classes: Sequence[str], setup: SiteSetup, note: Note) -> _Part:
@@ -128,8 +148,11 @@ def _without_full_class(training: _Part, held_out: _Part, setup: SiteSetup) -> G
     """Return blank examples, which only count the site's rows."""
     if setup.code:
         raise PreparationError(f"{setup.data} has none of the run's classes", hint="write the labels as the run does")
-    blanks = [DecodedDataset(np.zeros_like(part.values), np.zeros_like(part.labels)) for part in (training, held_out)]
-    return Guarded(blanks[0], blanks[1], held_out.keys, has_full_class=False)
+    return Guarded(_blank(training), _blank(held_out), held_out.keys, has_full_class=False)
+
+
+def _blank(part: _Part) -> DecodedDataset:
+    return DecodedDataset(np.zeros_like(part.values), np.zeros_like(part.labels))
 
 
 def _dataset(part: _Part) -> DecodedDataset:

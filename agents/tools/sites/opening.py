@@ -1,4 +1,8 @@
-"""Choose the learner of a site for a run, and refuse a run whose code the site has not installed."""
+"""Choose how a site works with its data: with a privacy budget, with its own code, or with the run's model.
+
+This is the one place that distinguishes these ways, for the summary of the data and for each run. Each imports its
+modules only when it is chosen, so that a site whose own code reads the data loads no reader of files and no engine.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,8 @@ import contextlib
 
 from fedbus.agents.runtime.own_code.app_check import check_app
 from fedbus.agents.runtime.own_code.process import CodeProcess
-from fedbus.agents.runtime.own_code.source import read_source
+from fedbus.agents.runtime.own_code.source import Source, read_source
+from fedbus.agents.tools.sites.audit import SHOWN_DIGEST
 from fedbus.agents.tools.sites.code_learner import SiteCodeLearner, as_site_problem, check_options
 from fedbus.agents.tools.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.participant import Participant
@@ -28,8 +33,7 @@ def first_summary(setup: SiteSetup) -> bytes | None:
                 if "load" in source.functions:
                     check_options(setup, process)
                     return None
-    # Imported here, because code that reads the data itself needs no reader of files and no engine.
-    from fedbus.agents.tools.sites.site_data import summary_of
+    from fedbus.agents.tools.sites.summaries import summary_of
 
     return summary_of(setup)
 
@@ -49,21 +53,8 @@ def check_noise(setup: SiteSetup, run: SiteRun) -> None:
 
 def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
     """Read the site's data, and return the learner that the run asks for. Raise SiteProblemError if it cannot."""
-    wanted = run.started.config.code_digest
-    with as_site_problem():
-        source = read_source(setup.code) if setup.code else None
-    if (source.digest if source else None) != (wanted or None):
-        theirs = f"code with the digest {wanted[:12]}" if wanted else "no own code"
-        ours = f"{setup.code} with the digest {source.digest[:12]}" if source else "no --code"
-        hint = "get the run's code from the coordinator, read it, and name it with --code"
-        raise SiteProblemError(
-            "other_code",
-            f"the run has {theirs}, and this site has {ours}",
-            hint=hint if wanted else "join without --code, or ask the coordinator to start the run with it",
-        )
+    source = _agreed_code(setup, run)
     fit = run.started.config.fit
-    if run.started.config.sends_sums and source:
-        raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join without --code")
     if adds_noise(setup, run):
         from fedbus.agents.tools.sites.private.learner import NoisyLearner
 
@@ -76,7 +67,7 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
         from fedbus.agents.tools.sites.head_learner import HeadLearner
 
         return HeadLearner(setup, run)
-    # The graph cannot evaluate for `load`, which may train on the examples that fedbus would hold out.
+    # Code with `load` may train on the examples that fedbus would hold out, so the ONNX graph cannot evaluate for it.
     if source and "load" in source.functions:
         return SiteCodeLearner(setup, run, source)
     from fedbus.agents.tools.sites.graph_learner import GraphLearner
@@ -88,6 +79,26 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
         return SiteCodeLearner(setup, run, source, read_examples(setup, run))
     graph = GraphLearner(setup, run)
     return SiteCodeLearner(setup, run, source, graph.examples, graph)
+
+
+def _agreed_code(setup: SiteSetup, run: SiteRun) -> Source | None:
+    """Return the site's own code, if it has any. Raise SiteProblemError unless the run names exactly that code."""
+    wanted = run.started.config.code_digest or None
+    with as_site_problem():
+        source = read_source(setup.code) if setup.code else None
+    installed = source.digest if source else None
+    if installed != wanted:
+        theirs = f"code with the digest {wanted[:SHOWN_DIGEST]}" if wanted else "no own code"
+        ours = f"{setup.code} with the digest {installed[:SHOWN_DIGEST]}" if installed else "no --code"
+        hint = "get the run's code from the coordinator, read it, and name it with --code"
+        raise SiteProblemError(
+            "other_code",
+            f"the run has {theirs}, and this site has {ours}",
+            hint=hint if wanted else "join without --code, or ask the coordinator to start the run with it",
+        )
+    if run.started.config.sends_sums and source:
+        raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join without --code")
+    return source
 
 
 def participant_with(setup: SiteSetup, run: SiteRun, learner: SiteLearner) -> Participant:

@@ -1,4 +1,9 @@
-"""Do a site's work in one run, and decide which results leave it. Live sites and their simulation share this."""
+"""Turn the results of a site's learner into the updates and scores that may leave the site.
+
+Live sites and their simulation (``rehearsal.py``) share this. A *state* is what one training passes on to the site's
+next one. The model *alone* is trained on the site's data only, for as many rounds, and shows what the site gains from
+the others.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +55,7 @@ class Participant:
         self._metrics = RoundFiles(run.folder, "metrics")
         self._trains_alone = not run.started.config.skip_alone
         self._has_explained_count = False
-        self._scored = 0
+        self._last_scored_round = 0
         """The round of the latest evaluation. Later ones still need their states and metrics."""
 
     @property
@@ -74,7 +79,7 @@ class Participant:
         began = time.monotonic()
         base = self.parameters(spec.base_model)
         self._forget_from(task.round)
-        # Only a control variate goes to the server, whose strategy needs it.
+        # A control variate of SCAFFOLD is kept by the server, and comes with the task. Other states stay at the site.
         state = self.run.file_of(task.state).read_bytes() if task.state else self.state_after(task.round - 1)
         control = self.parameters(spec.control)[: len(base)] if spec.control else None
         fetched = time.monotonic()
@@ -95,9 +100,10 @@ class Participant:
         if trained.metrics:
             self._metrics.write(task.round, trained.metrics.model_dump_json().encode())
         for files in (self._states, self._metrics):
-            files.drop_outdated(min(task.round - 1, self._scored))
+            files.drop_outdated(min(task.round - 1, self._last_scored_round))
         if spec.has_control:
-            return TaskResult(trained.delta, metrics, np.frombuffer(trained.state or state or b"", "<f4"))
+            control_variate = trained.state or state or b""
+            return TaskResult(trained.delta, metrics, np.frombuffer(control_variate, "<f4"))
         if trained.state is not None:
             self._states.write(task.round, trained.state)
         return TaskResult(trained.delta, metrics, sums=trained.sums)
@@ -105,7 +111,9 @@ class Participant:
     def _forget_from(self, number: int) -> None:
         """Delete the results of this round and of later ones. A coordinator that was restored repeats these rounds."""
         rounds = self._states.rounds()
-        if number > 1 and rounds and rounds[0] >= number and rounds[-1] > number:
+        has_earlier = any(kept < number for kept in rounds)
+        has_later = any(kept > number for kept in rounds)
+        if number > 1 and has_later and not has_earlier:
             log.warning(
                 "%s: the run went back to round %d, and the state from before it is gone, so the site has none",
                 self.run.started.run,
@@ -122,7 +130,7 @@ class Participant:
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
         """Measure the model of a round, and one that the site has trained alone for as many rounds."""
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
-        self._scored = number
+        self._last_scored_round = number
         sums = self._held_out_sums(number, model, check)
         stored = self._metrics.of(number)
         training = ScoreSums.model_validate_json(stored) if stored else None
@@ -131,14 +139,18 @@ class Participant:
             return self._measured(event, UserSums(parts=(training,)), None)
         if not isinstance(sums, UserSums):
             return Measured(_without_scores(event, sums))
-        alone = self._alone(number, model, check) if number and self._trains_alone else None
-        plain = self._measured(event, sums, alone)
+        alone = None
+        if number > 0 and self._trains_alone:
+            alone = self._alone(number, model, check)
+        held_out_only = self._measured(event, sums, alone)
         if training is None:
-            return plain
-        full = self._measured(event, sums.model_copy(update={"training": training}), alone)
-        if plain.message.sums is None or not self._are_enough(training.examples, "metrics of train"):
-            return full._replace(message=plain.message)
-        return full
+            return held_out_only
+        with_training = self._measured(event, sums.model_copy(update={"training": training}), alone)
+        sends_scores = held_out_only.message.sums is not None
+        if sends_scores and self._are_enough(training.examples, "metrics of train"):
+            return with_training
+        # Only the operator sees the metrics of the training.
+        return with_training._replace(message=held_out_only.message)
 
     def own_scores(self, model: Ref) -> dict[str, Score]:
         """Return further scores of the last model by name, which only the site's operator sees."""
@@ -150,7 +162,7 @@ class Participant:
             return self.learner.evaluate(self.parameters(model), task)
         except SiteProblemError as error:
             # Flower never evaluates before the first training, so code may rely on a state.
-            if number or error.problem != "code_failed":
+            if number > 0 or error.problem != "code_failed":
                 raise
             log.warning(
                 "%s: the first model gets no score, and the site goes on: %s", self.run.started.run, error.message
@@ -170,6 +182,7 @@ class Participant:
 
     def _are_enough(self, examples: int, what: str) -> bool:
         """Return whether means over so many examples may leave the site. The first refusal logs both numbers."""
+        # Scores leave as two halves, and each needs `min_count` examples.
         needed = 2 * self._setup.min_count
         if examples < needed and not self._has_explained_count:
             self._has_explained_count = True

@@ -51,10 +51,9 @@ def rehearse(
         SimulationRefusedError: an option is only for simulated users.
         SiteProblemError: a site cannot read its data, or its code fails.
     """
-    for name, value in vars(SimulationOptions(keeps_updates=options.keeps_updates, watch=options.watch)).items():
-        if getattr(options, name) != value:
-            raise SimulationRefusedError(f"{name} is for simulated users, and not for sites", hint="leave it out")
-    arrivals, objects = InOrder(), MemoryObjects()
+    _check_options(options)
+    arrivals = InOrder()
+    objects = MemoryObjects()
     bus = MemoryBus(EventLog(arrivals.clock), objects)
     started = run_to_end(begin_run(bus, run, config, sources, simulated=Simulated()))
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
@@ -64,19 +63,27 @@ def rehearse(
             (folder / name).mkdir()
             budget = _budget_of(name, config, folder / name)
             setup = SiteSetup(data[name], code=sources.code, python=sources.python, budget=budget)
-            own = SiteRun(name, started, dataset, sources.manifest, folder / name, sites.file_of)
+            site_run = SiteRun(name, started, dataset, sources.manifest, folder / name, sites.file_of)
             with _naming(name):
-                learner = learners.enter_context(closing(open_learner(setup, own)))
-                sites.members[name] = participant_with(setup, own, learner)
+                learner = learners.enter_context(closing(open_learner(setup, site_run)))
+                sites.members[name] = participant_with(setup, site_run, learner)
             bus.log.append(sites.members[name].joined)
-        began, cpu = time.monotonic(), time.process_time()
+        began = time.monotonic()
+        cpu_before = time.process_time()
         finished = SimulatedRun(
             bus.log, objects, dataset, arrivals, sites, sites, keeps_updates=options.keeps_updates, watch=options.watch
         ).finish()
-        cpu = time.process_time() - cpu
-        return SimulatedBus(
-            started, finished, bus, TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(0, cpu, cpu)])
-        )
+        cpu_s = time.process_time() - cpu_before
+        shares = TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(0, cpu_s, cpu_s)])
+        return SimulatedBus(started, finished, bus, shares)
+
+
+def _check_options(options: SimulationOptions) -> None:
+    """Refuse each option that is not at its default, apart from the two that also apply to sites."""
+    allowed = SimulationOptions(keeps_updates=options.keeps_updates, watch=options.watch)
+    for name, value in vars(allowed).items():
+        if getattr(options, name) != value:
+            raise SimulationRefusedError(f"{name} is for simulated users, and not for sites", hint="leave it out")
 
 
 def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
@@ -88,21 +95,26 @@ def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
 
 
 class _Sites:
-    """The ``Crew`` and the ``Evaluations`` of a run at sites."""
+    """Trains and evaluates for a ``SimulatedRun``, as its ``Crew`` and its ``Evaluations``, by asking each site."""
 
     engine = "site native"
 
     def __init__(
         self, started: RunStarted, dataset: RunDataset, objects: MemoryObjects, folder: Path, *, keeps_models: bool
     ) -> None:
-        self._started, self._classes, self._objects, self._folder = started, dataset.classes, objects, folder
+        self._started = started
+        self._classes = dataset.classes
+        self._objects = objects
+        self._folder = folder
         self._models = KeptModels(started, objects, keeps_all=keeps_models)
         self._of_base: list[UserEvaluated] = []
+        """The sites' answers for the base model, which every later evaluation is compared with."""
         self._events = deque[Payload]()
         self.members: dict[str, Participant] = {}
 
     def file_of(self, ref: Ref) -> Path:
-        if not (path := self._folder / ref.sha256).exists():
+        path = self._folder / ref.sha256
+        if not path.exists():
             path.write_bytes(self._objects.read(ref))
         return path
 
@@ -127,21 +139,26 @@ class _Sites:
         for name, member in self.members.items():
             with _naming(name):
                 message = member.evaluate(number, model, lambda: None).message
-            sums = message.sums and self._objects.add(message.sums.model_dump_json().encode(), JSON_TYPE)
+            sums = None
+            if message.sums:
+                sums = self._objects.add(message.sums.model_dump_json().encode(), JSON_TYPE)
             answers.append(message.event.model_copy(update={"sums": sums}))
-        self._of_base = self._of_base or answers
+        if not self._of_base:
+            self._of_base = answers
         pooled = pooled_evaluation(self._objects, self._started, self._classes, self._of_base, answers)
         self._events += [*answers, without_waiting(pooled)]
         self._models.add(number, model)
 
     def next(self) -> Payload:
-        if isinstance(event := self._events.popleft(), ModelEvaluated | EvaluationFailed):
+        event = self._events.popleft()
+        if isinstance(event, ModelEvaluated | EvaluationFailed):
             self._models.fold(event)
         return event
 
 
 @contextmanager
 def _naming(site: str) -> Iterator[None]:
+    """Put the site's name before the message of an error."""
     try:
         yield
     except FedbusError as error:

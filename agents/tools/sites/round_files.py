@@ -1,4 +1,7 @@
-"""Keep a file for each round in a site's folder of a run, such as ``state.3``."""
+"""Keep a file for each round in a site's folder of a run, such as ``state.3``.
+
+One file would not do: a site can score a round while it trains a later one, and can be asked to repeat a round.
+"""
 
 from __future__ import annotations
 

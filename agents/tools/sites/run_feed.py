@@ -1,4 +1,4 @@
-"""Keep the events of one run at a site, through lost connections, and notice when the coordinator has lost some.
+"""Keep a site's copy of the events of one run, which it reads from the gateway's feed.
 
 After a restore from a backup, the coordinator lacks the run's latest events, and gives their sequences to new ones. So
 each connection reads the feed from its start, and checks that the newest event of the site is still in it.
@@ -85,9 +85,9 @@ class RunFeed:
     def has_task(self, task: TaskAssigned) -> bool:
         """Return whether this task belongs to the events that were read, and not to a run that has replaced them."""
         stored = self.events.find(event_subject(task))
-        return (
-            stored is not None and isinstance(stored.event.data, TaskAssigned) and stored.event.data.spec == task.spec
-        )
+        if stored is None or not isinstance(stored.event.data, TaskAssigned):
+            return False
+        return stored.event.data.spec == task.spec
 
     def log_rejection(self, number: int, code: str, reason: str) -> None:
         """Log that the update of a round does not count. The feed and the WebSocket can both report that."""
@@ -105,6 +105,7 @@ class RunFeed:
         async with contextlib.aclosing(self._gateway.events(self._run)) as feed:
             await self._skip_known(feed)
             async for item in feed:
+                # None marks the end of the stored events. Live ones follow.
                 if item is None:
                     self.caught_up.set()
                 else:
@@ -124,7 +125,8 @@ class RunFeed:
     def _take(self, stored: Stored) -> None:
         self.events.restore(stored)
         self._newest_id = stored.event.id
-        match data := stored.event.data:
+        data = stored.event.data
+        match data:
             case RunStarted() if self.started is None:
                 self.started = data
                 self.start_id = stored.event.id

@@ -1,5 +1,7 @@
 """Remember how a site has divided its examples in each run, so that a run that continues another one does the same.
 
+Otherwise, the site would score a model on examples that it has trained on in the earlier run.
+
 The site decides this alone, so it works with any server. Its log of sent messages names each model that it has scored.
 A run in that log without a record was joined by an earlier version, which divided the examples by position.
 """
@@ -31,6 +33,8 @@ class _Record(Frozen):
 
 
 class _Scored(NamedTuple):
+    """A model that the site has scored, from its log. ``model`` is the SHA-256."""
+
     run: str
     round: int
     model: str
@@ -66,7 +70,10 @@ def read_split(run: SiteRun) -> Split:
 
 def keep_split(run: SiteRun, split: Split) -> None:
     """Record the split with which the site has read its data for a run."""
-    if run.split_file is not None and (record := _read(run.split_file)).split != split:
+    if run.split_file is None:
+        return
+    record = _read(run.split_file)
+    if record.split != split:
         write_atomically(run.split_file, record.model_copy(update={"split": split}).model_dump_json().encode())
 
 
@@ -83,6 +90,7 @@ def _origin(scored: Sequence[_Scored], started: RunStarted, untrained: str) -> _
     # The site has not scored that model if it was away then, or if the run was cancelled.
     if not entries and started.forked_from is not None:
         entries = [entry for entry in scored if entry.run == started.forked_from.run]
+    # A trained model of unknown origin may come from any run that began with the same untrained one.
     if not entries and base != untrained:
         entries = [entry for entry in scored if entry.model == untrained]
     return entries[-1] if entries else None

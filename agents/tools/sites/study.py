@@ -1,4 +1,7 @@
-"""Describe a run for the operator of a site: what its model predicts, from which columns, and with which settings."""
+"""Describe a run for the operator of a site: what its model predicts, from which columns, and with which settings.
+
+The site logs these lines when it joins, and ``study_request.py`` uses them in the request for an approval.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,8 @@ def describe_study(run: SiteRun) -> list[str]:
 
 def data_lines(dataset: RunDataset, names: Callable[[Sequence[str]], str]) -> Iterator[str]:
     """Yield the line about the label, and that about the columns. ``names`` lists the classes."""
-    table, examples = dataset.table, dataset.examples
+    table = dataset.table
+    examples = dataset.examples
     if table is not None:
         values = names(table.label.classes) if isinstance(table.label, ClassLabel) else "a quantity"
         if table.event:
@@ -78,7 +82,8 @@ def model_line(run: SiteRun) -> str:
 
 def settings_line(config: RunConfig) -> str:
     """Return the settings with the names of run files. The coordinator's values for own code come first."""
-    settings = dict(flat(file_names(config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE)))))
+    values = config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE))
+    settings = dict(flat(file_names(values)))
     if not config.code_digest:
         # The task type decides the batch size if the settings leave it open.
         settings["training.batch_size"] = config.steps.batch_size

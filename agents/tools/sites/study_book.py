@@ -1,5 +1,8 @@
 """Keep the requests to a site, and its operator's decisions, in the site's folder.
 
+The coordinator requests two things: the summary of the site's data, and a part in each run (a study). The operator
+decides with ``fedbus site approve`` and ``refuse``.
+
 The site writes the requests and the commands write the decisions, each into files of their own. So they need no lock,
 and the commands work whether or not the site is running. A decision names the digest of the content that it is for.
 """
@@ -65,7 +68,7 @@ class Request(BaseModel):
 
     @property
     def identity(self) -> str:
-        """What an approval is for."""
+        """The text that a decision must name to apply to this request."""
         return f"{self.digest}/{self.renewals}"
 
 
@@ -86,6 +89,8 @@ class Answers(BaseModel):
 
 
 class _Shown(BaseModel):
+    """The request that the operator has last read under a name."""
+
     identity: str
 
 
@@ -137,7 +142,8 @@ class StudyBook:
 
     def requests(self) -> list[Request]:
         """Return the newest request of each name, oldest first."""
-        found = [self.load(path.name.partition(".")[0], Request) for path in self._files.glob("*.request.json")]
+        names = [path.name.partition(".")[0] for path in self._files.glob("*.request.json")]
+        found = [self.load(name, Request) for name in names]
         return sorted(filter(None, found), key=lambda request: request.time)
 
     def named(self, name: str) -> Request:
@@ -154,11 +160,11 @@ class StudyBook:
 
     def enter(self, request: Request) -> Request:
         """Record a request unless it is known, and return it as it is recorded."""
-        known = self.load(request.name, Request)
-        if known and known.digest == request.digest:
-            request = known.model_copy(update={"is_over": False, "lines": request.lines, "misfits": request.misfits})
+        earlier = self.load(request.name, Request)
+        if earlier and earlier.digest == request.digest:
+            request = earlier.model_copy(update={"is_over": False, "lines": request.lines, "misfits": request.misfits})
         else:
-            request = request.model_copy(update={"replaces": known is not None})
+            request = request.model_copy(update={"replaces": earlier is not None})
             self._write(self.content_file(request), request.content)
             # A site that does not ask offers its summary by itself.
             if request.name != SUMMARY or self.asks:
@@ -190,7 +196,8 @@ class StudyBook:
         if decision and not decision.approves:
             # To ask about a refused summary again would tell the coordinator that the data have changed.
             return "declined" if request.name == SUMMARY else "undecided"
-        return "undecided" if self.asks or request.renewals else "unasked"
+        needs_approval = self.asks or request.renewals > 0
+        return "undecided" if needs_approval else "unasked"
 
     def note_shown(self, request: Request) -> None:
         """Record that the operator has seen this content."""

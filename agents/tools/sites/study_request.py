@@ -1,4 +1,8 @@
-"""Put a run or a summary before a site's operator: in plain words, with nothing left out, and with its digest."""
+"""Word the request that a site's operator approves or refuses: to send the summary of the data, or to join a run.
+
+A request lists in plain words everything that would leave the site. Its digest covers the coordinator's settings and
+the site's own options, so an approval ends when either changes. ``study_book.py`` stores requests and decisions.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,9 @@ class SiteTerms:
         """The options that keep something at the site, and that its folder does not remember."""
         options = [f"--without {name!r}" for name in self.setup.without]
         options += [f"--helper {name}" for name in self.policy.pins]
-        return [*options, "--keep-scores"] if self.setup.keeps_scores else options
+        if self.setup.keeps_scores:
+            options.append("--keep-scores")
+        return options
 
     @property
     def choices(self) -> dict[str, object]:
@@ -55,7 +61,7 @@ class SiteTerms:
             "has_budget": setup.budget is not None,
             **asdict(self.policy),
         }
-        # An option that a later version adds then ends no approval.
+        # Unset options are left out, so that one which a later version adds changes no digest.
         return {name: value for name, value in choices.items() if value}
 
 
@@ -75,7 +81,10 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
     lines = [
         f"asked by: {by!r}, as the coordinator at {terms.coordinator} states",
         *_data_lines(run.dataset),
-        *([f"your --map: {_names(terms.setup.mapping)}"] if terms.setup.mapping else []),
+    ]
+    if terms.setup.mapping:
+        lines.append(f"your --map: {_names(terms.setup.mapping)}")
+    lines += [
         model_line(run),
         *_answer_lines(terms, run),
         _mask_line(terms, started),
@@ -106,11 +115,11 @@ def _names(names: Iterable[object]) -> str:
 
 def _data_lines(dataset: RunDataset) -> Iterator[str]:
     """Name every class, category and gap code in full. A coordinator could use any of them to single out a person."""
-    lines = [*data_lines(dataset, _names)]
+    label_line, columns_line = data_lines(dataset, _names)
+    yield label_line
     if dataset.table is None:
-        yield from lines
+        yield columns_line
         return
-    yield lines[0]
     label = dataset.table.label
     if isinstance(label, ClassLabel) and label.classes != dataset.classes:
         yield f"classes of the model: {_names(dataset.classes)}"
@@ -151,7 +160,7 @@ def _answer_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
 
 
 def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
-    """Say what leaves in a run without noise from the site, and how often."""
+    """Describe what leaves in a run without noise from the site, and how often."""
     config = run.started.config
     yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
     if config.fit:
@@ -183,7 +192,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
 
 
 def _revealed_line(run: SiteRun) -> str:
-    """Say what class sums tell. The Gram matrix of fewer vectors than features spans exactly these vectors."""
+    """Describe what class sums reveal. The Gram matrix of fewer vectors than features spans exactly these vectors."""
     step = run.manifest.step if isinstance(run.manifest, ArtifactManifest) else None
     few = f"fewer than about {math.prod(step.features):,}" if step else "few"
     return (
@@ -195,7 +204,9 @@ def _revealed_line(run: SiteRun) -> str:
 
 
 def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
-    if not (helpers := contents_of(started).helpers):
+    """Describe the secure aggregation, in which helpers hold the keys to the masks of the updates."""
+    helpers = contents_of(started).helpers
+    if not helpers:
         return "masks: none; the coordinator sees what this site sends"
     promise = (
         f"masks: the coordinator gets only the total of at least {terms_of(started.config).min_users} sites' updates "
@@ -207,6 +218,7 @@ def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
 
 
 def _noise_line(started: RunStarted) -> str:
-    if contents_of(started).helpers and (noise := terms_of(started.config).noise):
+    noise = terms_of(started.config).noise if contents_of(started).helpers else 0
+    if noise:
         return f"noise: none from this site; the helpers promise to add some to each total (multiplier {noise:.3g})"
     return "noise: none"

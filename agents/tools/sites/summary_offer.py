@@ -1,4 +1,8 @@
-"""Keep the gateway's copy of a site's summary and status up to date, as far as the site's operator allows."""
+"""Keep the gateway's copy of a site's summary up to date, as far as the site's operator allows.
+
+The summary describes the site's columns, so that the coordinator can agree on a schema for all sites. The status that
+goes with it states why a summary is withheld, and how much of a privacy budget is left.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,9 @@ class SummaryOffer:
         self._site = site
         self._version: DataVersion | None = None
         self._digest = ""
+        """The SHA-256 of the summary of ``_version``."""
         self._rejected = ""
+        """That of a summary which the gateway or the budget has refused, so that it is not tried again."""
         self._explained: Waiting | None = None
         earlier = site.book.load(SUMMARY, Request)
         self._consent = Consent(site.book, earlier) if earlier else None
@@ -48,7 +54,9 @@ class SummaryOffer:
         """Send what the gateway lacks and may have."""
         self._offer_newest()
         withheld = self._why_withheld()
-        if self._consent and withheld and withheld not in (self._explained, "held_back"):
+        # `DataWatch` logs itself why it holds data back.
+        needs_explaining = withheld not in (self._explained, "held_back")
+        if self._consent and withheld and needs_explaining:
             self._consent.explain(withheld)
         self._explained = withheld
         if withheld is None:
@@ -66,7 +74,8 @@ class SummaryOffer:
 
     def _is_paid(self, summary: bytes) -> bool:
         """Pay for a summary from the site's budget, if it has one. Return whether the summary may leave."""
-        if (budget := self._site.setup.budget) is None:
+        budget = self._site.setup.budget
+        if budget is None:
             return True
         # Imported here, because code that reads the data itself needs no reader of files.
         from fedbus.agents.tools.sites.private.summary import pay_for_summary
@@ -74,6 +83,7 @@ class SummaryOffer:
         return pay_for_summary(summary, budget)
 
     def _offer_newest(self) -> None:
+        """Record a request for the operator if the data have a new usable version."""
         site = self._site
         version = site.data.usable
         if version is None or version is self._version:
@@ -97,10 +107,9 @@ class SummaryOffer:
         return budget.ledger.share_of(SUMMARY) > 0
 
     def _why_withheld(self) -> Waiting | None:
-        """Return a missing approval first, because that says nothing about the data."""
         if self._consent is None:
             return None
-        return self._consent.lacking or (None if self._site.data.usable else "held_back")
+        return self._consent.why_waiting(has_usable_data=self._site.data.usable is not None)
 
     async def _send_summary(self) -> None:
         version = self._version

@@ -1,6 +1,8 @@
-"""Refuse a run whose schema needs columns that a site withholds, or that do not fit its table.
+"""Check that the schema of a run fits a site's table, before ``encoder.py`` encodes it.
 
-The coordinator learns the kind of each refusal. So none of them depends on a value that only a few rows have.
+The site refuses a column that it lacks or withholds (``--without``), one with ids or free text (unless ``--allow``
+names it), and one that it has in another type or unit. Each check raises SiteProblemError. The coordinator learns the
+kind of each refusal, so none of them depends on a value that only a few rows have.
 """
 
 from __future__ import annotations
@@ -35,6 +37,8 @@ from fedbus.data.wording import listed, quoted
 
 SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
 MAP_HINT = f"if only the name differs, join again with --map; otherwise {SCHEMA_HINT}"
+_FLOAT32_ERROR = 1e-6
+"""Relative error of a number that was scaled and stored as float32, which has about seven digits."""
 
 
 def with_columns(table: Table, names: Sequence[str], setup: SiteSetup) -> Table:
@@ -93,11 +97,11 @@ def check_prepared_allowed(examples: Examples, setup: SiteSetup) -> None:
 
 
 def _restored_numbers(examples: Examples, position: int) -> Content:
-    """Return the numbers of a prepared column before their scaling, whole if they are so within its rounding."""
+    """Undo the scaling of a prepared column. Round the numbers if all are whole but for rounding errors, as ids are."""
     numbers = examples.values[:, position].astype(np.float64)
     if examples.scaling is not None:
         numbers = numbers * examples.scaling.deviation[position] + examples.scaling.mean[position]
-    rounding = 1e-6 * np.abs(numbers).max(initial=1)
+    rounding = _FLOAT32_ERROR * np.abs(numbers).max(initial=1)
     if np.allclose(numbers, numbers.round(), rtol=0, atol=rounding):
         numbers = numbers.round()
     return Content("number", numbers)
@@ -135,12 +139,14 @@ def check_types(table: Table, schema: TableSchema, notation: Notation, min_count
 def _check_numbers(table: Table, column: NumberColumn | QuantityLabel, notation: Notation, min_count: int) -> None:
     name = column.name
     cells = table.cells(name)
-    if isinstance(cells, Cells) and (other_units := sorted({*units_in(cells)} - {column.unit})):
+    units = set(units_in(cells)) if isinstance(cells, Cells) else set()
+    other_units = sorted(units - {column.unit})
+    if other_units:
         message = f"{name} is in {listed(other_units)} here, and the run has {column.unit or 'no unit'}"
         raise SiteProblemError("other_unit", message, hint=SCHEMA_HINT, column=name)
     content = read_as("number", cells, notation, unit=column.unit)
     _check_readable(table, name, content)
-    # The schema's conflicts cannot name a site that has joined later.
+    # `fedbus site schema` compares the scales too, but not those of a site that has joined later.
     numbers = without_outliers(content.numbers, min_count)
     if has_other_scale(numbers, column) and not has_place_name(name):
         raise SiteProblemError(

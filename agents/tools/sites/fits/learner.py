@@ -1,4 +1,9 @@
-"""Answer and score the models of a fit at a site."""
+"""Do a site's work in a fit: a linear or additive model of a table, which the coordinator solves from sums.
+
+Each round is a step of Newton's method. The coordinator's model arrives as JSON in place of parameters, and the site
+answers with the gradient and the Hessian over its rows. The *study* describes the columns and the label. It has an
+``event`` if the model is one of survival times.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +56,12 @@ def checked_model(parameters: Vector, name: FitName, study: Study) -> TableModel
 
 
 class FitLearner:
-    """A ``SiteLearner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers."""
+    """A ``SiteLearner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers.
+
+    Attributes:
+        rows: the site's rows after the rules of ``--min-count``.
+        owner: computes the sums of each step, unless they would single out a few rows.
+    """
 
     def __init__(self, setup: SiteSetup, run: SiteRun, name: FitName) -> None:
         if run.dataset.table is None or not isinstance(run.manifest, FitManifest):
@@ -63,7 +73,8 @@ class FitLearner:
         self._study = study_of(run.dataset.table, run.dataset.scaling)
         # This refuses a study beyond the limits before the site reads its table.
         self._fit.start(self._study)
-        self.rows = guarded_rows(*read_rows(setup, run, self._study), self._fit, setup.min_count)
+        all_rows, training_count = read_rows(setup, run, self._study)
+        self.rows = guarded_rows(all_rows, training_count, self._fit, setup.min_count)
         self.owner = GuardedOwner(self.rows, run, setup.min_count, has_grids=self._fit.has_curves)
         self.sizes = len(self.rows.used), len(self.rows.held_out)
         if shortage := self.rows.shortage:
@@ -91,7 +102,7 @@ class FitLearner:
         return Trained(NO_DELTA, max(1, len(self.rows.used)), sums=sums)
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
-        """Score a model on the held-out rows. If it has seen them, take them out of it first."""
+        """Score a model on the held-out rows. If they went into the model, first remove their influence from it."""
         model = self.model_in(parameters)
         if self.owner.has_refused and self._fit.is_for_estimates and not model.has_converged:
             # The fit may fail for this reason, and the coordinator then has to know which site it was.
@@ -99,7 +110,8 @@ class FitLearner:
         rows = self.rows.held_out
         if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
             rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
-        if self._fit.is_for_estimates and self.is_included_in(model) and model.basis and model.origin:
+        has_seen_held_out = self._fit.is_for_estimates and self.is_included_in(model)
+        if has_seen_held_out and model.basis and model.origin:
             sent, _ = self.owner.step(model.basis, model.origin.coefficients)
             model = without_held_out(model, self.rows.training, rows, sent)
         sums = self.sums_of(model, rows)
@@ -133,7 +145,7 @@ class FitLearner:
 
 
 class FitParticipant(Participant):
-    """A site in a fit. It fits its model alone only once, beside the result."""
+    """A site in a fit. It fits a model on its own rows alone only once, to compare it with the converged one."""
 
     learner: FitLearner
 
@@ -166,7 +178,8 @@ class FitParticipant(Participant):
         if not together.has_converged:
             return None
         try:
-            sums = self.learner.sums_of(fitted_alone(together, self.learner.rows.training), self.learner.rows.held_out)
+            alone = fitted_alone(together, self.learner.rows.training)
+            sums = self.learner.sums_of(alone, self.learner.rows.held_out)
         except FitFailedError as error:
             log.info("%s: %s has no model alone: %s", self.run.started.run, self.run.site, error.message)
             return None

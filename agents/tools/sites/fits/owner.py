@@ -1,4 +1,10 @@
-"""Answer the models of a fit as far as a site's rules allow. The rules trust nothing in the coordinator's model."""
+"""Compute a site's sums for each Newton step of a fit, as far as ``--min-count`` allows.
+
+An answer is a description of the rows, followed by the gradient and the Hessian at the coordinator's coefficients. The
+first model has no *basis* (the columns of the design matrix) yet, and gets only the description. A hostile coordinator
+could choose coefficients that give nearly all weight to one row, or knots that only one row is near. So the site skips
+such knots, refuses such steps, and limits the number of steps.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +25,7 @@ from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.schemas.fits import MAX_STEPS
-from fedbus.agents.tools.sites.fits.rare import fewest_parameters, with_full_knots
+from fedbus.agents.tools.sites.fits.knots import fewest_parameters, with_full_knots
 from fedbus.agents.tools.sites.fits.rows import ROWS_PER_PARAMETER, SiteRows
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.bus.process.files import write_atomically
@@ -60,7 +66,8 @@ class GuardedOwner(Owner):
         """Return the site's sums, or an answer without any. Raise SiteProblemError after too many steps."""
         length = packed_length(len(model.coefficients)) if model.basis else 0
         if not self.sends_sums:
-            return np.append(self._describe(self.rows[:0], Totals(abstaining=1)).packed(), np.zeros(length))
+            abstention = self._describe(self.rows[:0], Totals(abstaining=1))
+            return np.append(abstention.packed(), np.zeros(length))
         if model.basis is None:
             return self.description.packed()
         self._count_step(model)
@@ -69,7 +76,8 @@ class GuardedOwner(Owner):
             log.warning("%s: this site refuses a step: %s", self._started.run, objection)
             self._answered.has_refused = True
             self._save()
-            return np.append(self._describe(self.rows, Totals(refusing=1)).packed(), self._spoiled(length))
+            refusal = self._describe(self.rows, Totals(refusing=1))
+            return np.append(refusal.packed(), self._spoiled(length))
         totals = self.description.totals._replace(coarsening=self._may_skip_knots(model.basis, derivatives))
         return np.append(replace(self.description, totals=totals).packed(), derivatives.packed())
 
@@ -80,18 +88,23 @@ class GuardedOwner(Owner):
         return self._min_count > 1 and not all(curve.all() for curve in of_knots)
 
     def _step(self, basis: Basis, coefficients: tuple[float, ...]) -> tuple[Derivatives, Support]:
+        """Return the gradient and the Hessian, and how many rows carry their weight."""
         support = Support()
         derivatives = family_of(self.rows.study).derivatives
         return derivatives(self.rows, self._own_basis(basis), np.array(coefficients), support), support
 
     def _with_full_knots(self, basis: Basis) -> Basis:
+        """Return the basis without the knots that have too few rows, or that would make the parameters too many."""
         if self._min_count <= 1 or not self._has_grids:
             return basis
         spare_parameters = len(self.rows) // ROWS_PER_PARAMETER - fewest_parameters(self.rows)
         return with_full_knots(basis, self.rows, self._min_count, spare_parameters // self.rows.study.outputs)
 
     def _for_grid(self, numbers: Floats) -> Floats:
-        return grouped(numbers, np.sort(numbers), self._min_count).astype(np.float64) if len(numbers) else numbers
+        """Return the numbers that go into a histogram, with the rare ones moved to values that enough rows share."""
+        if not len(numbers):
+            return numbers
+        return grouped(numbers, np.sort(numbers), self._min_count).astype(np.float64)
 
     def _objection(self, support: Support) -> str:
         """Return why a step would single out a few rows, or an empty text."""
@@ -105,6 +118,7 @@ class GuardedOwner(Owner):
         return ""
 
     def _count_step(self, model: TableModel) -> None:
+        """Record a step, and raise SiteProblemError for one too many. A repeated step counts once."""
         steps = self._answered.steps.setdefault(model.attempt, set())
         steps.add(hashlib.sha256(model.model_dump_json(include={"basis", "coefficients"}).encode()).hexdigest())
         if len(steps) > MAX_STEPS:

@@ -1,4 +1,8 @@
-"""Read a site's table as the rows of a fit, with its real gaps and with quantities that are not rounded."""
+"""Read a site's table as the rows of a fit, which is a linear or additive model that is solved from sums.
+
+The table first passes the same ``Encoder`` and checks as for a neural network. That fills missing values (gaps) and
+rounds quantities, so the exact values are then read again from the cells, which each example's ``origin`` points to.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +13,10 @@ import numpy as np
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
 from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.runtime.fit_examples import PreparedRows
+from fedbus.agents.tools.sites.data_files import opened_data
 from fedbus.agents.tools.sites.encoder import Encoder
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.agents.tools.sites.site_data import checked_findings, keep_findings, opened_data
+from fedbus.agents.tools.sites.site_data import checked_findings, keep_findings
 from fedbus.agents.tools.sites.split_history import keep_split, read_split
 from fedbus.data.class_names import as_classes
 from fedbus.data.errors import PreparationError
@@ -43,6 +48,7 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
 def _rows_of(examples: Examples, run: SiteRun, study: Study) -> Rows:
     origin = examples.origin
     if origin is None:
+        # These examples come from `fedbus data prepare`, and their cells are gone.
         if study.event:
             raise PreparationError("a prepared table has no events", hint="name the table itself")
         return PreparedRows(run.dataset).rows(examples.values, _class_indices(examples, run.dataset.classes))
@@ -53,7 +59,8 @@ def _rows_of(examples: Examples, run: SiteRun, study: Study) -> Rows:
     if study.label.levels:
         return Rows.of_encoded(study, values, _class_indices(examples, study.label.levels))
     cells = origin.contents.table.cells(study.label.name)
-    numbers = read_as("number", cells, origin.contents.notation, unit=study.label.unit).numbers.ravel()[origin.rows]
+    content = read_as("number", cells, origin.contents.notation, unit=study.label.unit)
+    numbers = content.numbers.ravel()[origin.rows]
     if study.event is None:
         return Rows.of_encoded(study, values, numbers)
     _check_times(numbers, study.label.name, origin)
@@ -75,6 +82,7 @@ def _check_times(times: Floats, name: str, origin: Origin) -> None:
 
 
 def _events(name: str, origin: Origin) -> Floats:
+    """Return 1 for each row with an event, 0 for a censored one, and NaN for a gap. Raise SiteProblemError."""
     table = origin.contents.table
     content: Content = origin.contents[name]
     if content.kind != "number":
@@ -82,7 +90,11 @@ def _events(name: str, origin: Origin) -> Floats:
     events = content.numbers.ravel().astype(np.float64)
     other_numbers = np.flatnonzero(~np.isin(events, (0, 1)) & ~np.isnan(events))
     if content.unreadable or len(other_numbers):
-        row, cell = content.example if content.unreadable else (other_numbers[0], f"{events[other_numbers[0]]:g}")
+        if content.unreadable:
+            row, cell = content.example
+        else:
+            row = other_numbers[0]
+            cell = f"{events[row]:g}"
         raise SiteProblemError(
             "unreadable_column",
             f"{table.source}, {table.row(row)}: the event {name} is {quoted(cell)}",

@@ -1,4 +1,8 @@
-"""Decide which of a site's rows a fit uses, which ones score it, and whether they are enough to send sums."""
+"""Select the rows of a site that go into the sums of a fit, under the rules of ``--min-count``.
+
+A fit for estimates, such as odds ratios, uses all complete rows, also the held-out ones. A fit for predictions uses
+only the training rows, also those with missing values (gaps). ``--min-count 1`` switches all rules off.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,8 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.study import Rows
 from fedbus.agents.core.fits.table_fit import TableFit
-from fedbus.agents.tools.sites.fits.rare import fewest_parameters, merge_rare_values
+from fedbus.agents.tools.sites.fits.knots import fewest_parameters
+from fedbus.agents.tools.sites.fits.rare import merge_rare_values
 from fedbus.data.wording import count_of, listed
 
 ROWS_PER_PARAMETER = 3
@@ -29,6 +34,7 @@ class SiteRows(NamedTuple):
     """A site's rows after its rules. ``used``, ``training`` and ``held_out`` share their memory.
 
     Attributes:
+        used: the rows that go into the sums.
         incomplete: the rows that are left out because of a gap.
         merged: the indices of the variables that the rules may have changed.
     """
@@ -46,25 +52,35 @@ def guarded_rows(rows: Rows, training: int, fit: TableFit, min_count: int) -> Si
     study = rows.study
     is_training = np.arange(len(rows)) < training
     is_usable = fit.are_usable(rows)
-    is_offered = is_usable & (is_training | fit.is_for_estimates)
+    is_offered = is_usable if fit.is_for_estimates else is_usable & is_training
     is_kept = is_usable & _have_full_class(rows, is_offered, min_count)
     kept = rows if is_kept.all() else rows[is_kept]
     training = int(np.count_nonzero(is_kept & is_training))
     used = kept if fit.is_for_estimates else kept[:training]
 
     merged = merge_rare_values(kept, len(used), min_count, has_curves=fit.has_curves) if len(used) else set()
-    merged = merged if min_count > 1 else set()
-    if names := [study.inputs[index].name for index in sorted(merged)]:
+    if min_count <= 1:
+        merged = set()
+    if merged:
+        names = [study.inputs[index].name for index in sorted(merged)]
         log.info("rare values of %s join values that %d rows share (--min-count)", listed(names, 20), min_count)
     if rare := int(np.count_nonzero(is_offered & ~is_kept)):
         log.info("left out %s of classes with fewer than %d rows (--min-count)", count_of(rare, "row"), min_count)
-        merged.add(len(study.inputs))
+        label_index = len(study.inputs)
+        merged.add(label_index)
     shortage = _shortage(used, int(np.count_nonzero(is_offered)), fit, min_count) if min_count > 1 else None
-    return SiteRows(used, kept[:training], kept[training:], rows[~is_usable], merged, shortage)
+    return SiteRows(
+        used=used,
+        training=kept[:training],
+        held_out=kept[training:],
+        incomplete=rows[~is_usable],
+        merged=merged,
+        shortage=shortage,
+    )
 
 
 def _have_full_class(rows: Rows, is_counted: NDArray[np.bool], min_count: int) -> NDArray[np.bool]:
-    """Return for each row whether its class is frequent. The first gradient has the sum of each class's rows."""
+    """Return for each row whether its class is frequent. The first gradient would reveal the sum of a rare class."""
     if not rows.study.label.levels:
         return np.ones(len(rows), bool)
     labels = rows.labels[is_counted]
@@ -73,6 +89,7 @@ def _have_full_class(rows: Rows, is_counted: NDArray[np.bool], min_count: int) -
 
 
 def _shortage(used: Rows, offered: int, fit: TableFit, min_count: int) -> Shortage | None:
+    """Return why the rows are too few to send sums, if they are. ``offered`` also counts those of rare classes."""
     kind = "complete row" if fit.is_for_estimates else "training row"
     parameters = fewest_parameters(used)
     few_rows = Shortage(
@@ -86,6 +103,8 @@ def _shortage(used: Rows, offered: int, fit: TableFit, min_count: int) -> Shorta
     fewest_classes = 2 if fit.is_for_estimates else 1
     if used.study.label.levels and len(np.unique(used.labels)) < fewest_classes:
         return Shortage("few_cases", f"too few classes have {count_of(min_count, kind)} at this site (--min-count)")
-    if used.study.event and (events := int(used.events.sum())) < min_count:
-        return Shortage("few_cases", f"this site has {count_of(events, 'event')}, and --min-count is {min_count}")
+    if used.study.event:
+        events = int(used.events.sum())
+        if events < min_count:
+            return Shortage("few_cases", f"this site has {count_of(events, 'event')}, and --min-count is {min_count}")
     return few_rows if len(used) < ROWS_PER_PARAMETER * parameters else None

@@ -1,4 +1,9 @@
-"""Answer and score the models of a fit with noise at a site."""
+"""Do a site's work in a differentially private fit (``--row-epsilon``) of a linear or additive model.
+
+Such a fit has a fixed number of stages, and each gets a share of the run's privacy cost. The site computes bounded sums
+over its rows, and ``Releases`` adds the noise and pays for it from the site's budget. With secure aggregation, several
+sites can share the noise, so that each adds only a part.
+"""
 
 from __future__ import annotations
 
@@ -40,29 +45,33 @@ log = logging.getLogger(__name__)
 
 
 class NoisyLearner:
-    """A ``SiteLearner`` that adds noise. A site without a budget gets one for this run, and keeps its rules."""
+    """A ``SiteLearner`` that adds noise. A site without a budget gets one for this run, and applies ``--min-count``."""
 
+    # Exact numbers of rows must not leave.
     sizes = None, None
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         self._setup = setup
-        self._fit = fit = admitted_fit(setup, run)
+        fit = admitted_fit(setup, run)
+        self._fit = fit
         assert run.dataset.table is not None
         self._study = study_of(run.dataset.table, run.dataset.scaling)
         # This refuses a study beyond the limits before the site reads its table.
         fit.start(self._study)
-        self._releases = Releases(setup.budget or Budget(run.folder, fit.epsilon), run, fit.epsilon, fit.sharing)
+        budget = setup.budget or Budget(run.folder, fit.epsilon)
+        self._releases = Releases(budget, run, fit.epsilon, fit.sharing)
         self.rows = self._all_usable_rows(run) if setup.budget else self._guarded_rows(run)
         self._releases.reserve()
 
     def _all_usable_rows(self, run: SiteRun) -> DividedRows:
-        """Apply no rule for rare values. With one, a tenth row would change what nine others add."""
+        """Return the rows with their rare values. Under ``--min-count``, a tenth row would change what nine add."""
         training, held_out, version = read_divided(self._setup, run, self._study, self._releases.seed)
         are_usable = self._fit.exact.are_usable
         return DividedRows(training[are_usable(training)], held_out[are_usable(held_out)], version)
 
     def _guarded_rows(self, run: SiteRun) -> DividedRows:
-        rows = guarded_rows(*read_rows(self._setup, run, self._study), self._fit.exact, self._setup.min_count)
+        all_rows, training_count = read_rows(self._setup, run, self._study)
+        rows = guarded_rows(all_rows, training_count, self._fit.exact, self._setup.min_count)
         if rows.shortage:
             raise SiteProblemError(rows.shortage.code, rows.shortage.message, hint="join with --epsilon")
         return DividedRows(rows.training, rows.held_out)
@@ -79,10 +88,14 @@ class NoisyLearner:
         sums = self._fit.sums(self.rows.training, parameters.tobytes())
         share = self._fit.stages[stage].share
         answer = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
-        return Trained(NO_DELTA, 1, sums=answer)
+        return Trained(NO_DELTA, examples=1, sums=answer)
 
     def _question(self, spec: TaskSpec) -> str:
-        """Return what makes a task a repetition. Raise SiteProblemError if too few sites would share the noise."""
+        """Return a text that identifies a task, so that a repeated one gets the same answer.
+
+        Raises:
+            SiteProblemError: the helpers of secure aggregation allow a sum of fewer sites than share the noise.
+        """
         if self._fit.sharing == 1:
             return spec.base_model.sha256
         helpers = statements_in(spec)

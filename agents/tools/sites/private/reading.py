@@ -1,4 +1,8 @@
-"""Read the table of a site with a privacy budget. No error here depends on a cell, because errors leave the site."""
+"""Read the table of a site with a privacy budget (``--epsilon``), for a differentially private fit.
+
+The coordinator learns the kind of each error, and no noise covers that. So no error here depends on a cell. A cell that
+does not fit the run's schema counts as missing or as "other", and only the site's operator is told (``misfits``).
+"""
 
 from __future__ import annotations
 
@@ -11,9 +15,9 @@ import numpy as np
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
 from fedbus.agents.core.fits.study import Rows, Study
-from fedbus.agents.tools.sites.encoder import write_own_schema
+from fedbus.agents.tools.sites.data_files import opened_data
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.agents.tools.sites.site_data import opened_data
+from fedbus.agents.tools.sites.own_schema import write_own_schema
 from fedbus.agents.tools.sites.table_fit import SCHEMA_HINT, with_columns
 from fedbus.data.sites.single_cells import cells_of, is_named_id, values_of
 from fedbus.data.sites.source import SiteSource
@@ -36,7 +40,8 @@ class DividedRows(NamedTuple):
 def tables_of(source: SiteSource, setup: SiteSetup) -> list[Table]:
     """Return the site's table, and any separate held-out one. Raise SiteProblemError for other data."""
     tables = []
-    for part in (source.data,) if source.held_out is None else (source.data, source.held_out):
+    parts = [source.data] if source.held_out is None else [source.data, source.held_out]
+    for part in parts:
         if not _is_plain(part) or setup.data.is_dir():
             message = f"--epsilon protects only a file with a plain table, and {setup.data} is none"
             raise SiteProblemError("needs_noise", message, hint="name a table, such as a CSV or an Excel file")
@@ -53,14 +58,18 @@ def _is_plain(part: object) -> bool:
 
 
 def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> DividedRows:
-    """Return all rows. A secret coin holds each one out, because a split by content depends on the whole table."""
+    """Return all rows, divided into training and held-out ones.
+
+    Without a separate held-out table, the secret ``seed`` decides for each row. The usual split by content would let
+    one row move others.
+    """
     schema = run.dataset.table
     assert schema is not None
     version = _digest_of_files(setup)
     with opened_data(setup) as (source, _):
         tables = tables_of(source, setup)
         notation = source.contents.notation
-        rows, *separate = (Rows(study, np.array([*_columns(table, schema, notation, setup)])) for table in tables)
+        rows, *separate = [Rows(study, _columns(table, schema, notation, setup)) for table in tables]
         write_own_schema(setup, run, source, schema.model_copy(update=notation._asdict()))
     if separate:
         return DividedRows(rows, separate[0], version)
@@ -81,7 +90,8 @@ def _cells_by_column(
 ) -> Iterator[tuple[Column | ClassLabel | QuantityLabel, Cells]]:
     """Yield the inputs and the label. Raise SiteProblemError if the header lacks one, or shows that it has ids."""
     columns = (*schema.columns, schema.label)
-    withheld = {folded(name) for name in table.columns if is_named_id(table, name)} - {*map(folded, setup.allowed)}
+    id_columns = {folded(name) for name in table.columns if is_named_id(table, name)}
+    withheld = id_columns - set(map(folded, setup.allowed))
     table = with_columns(table, [column.name for column in columns], setup)
     for column in columns:
         name = column.name
@@ -94,9 +104,9 @@ def _cells_by_column(
         yield column, cells_of(table, name)
 
 
-def _columns(table: Table, schema: TableSchema, notation: Notation, setup: SiteSetup) -> Iterator[Floats]:
-    for column, cells in _cells_by_column(table, schema, setup):
-        yield values_of(column, cells, notation)
+def _columns(table: Table, schema: TableSchema, notation: Notation, setup: SiteSetup) -> Floats:
+    """Return the inputs and the label as numbers [columns, rows]."""
+    return np.array([values_of(column, cells, notation) for column, cells in _cells_by_column(table, schema, setup)])
 
 
 def misfits(setup: SiteSetup, schema: TableSchema) -> list[str]:
@@ -119,7 +129,8 @@ def _misfit(column: Column | ClassLabel | QuantityLabel, cells: Cells, notation:
         is_misfit = values == len(column.categories)
         fate = 'count as "other"'
     else:
-        is_misfit = np.isnan(values) & (cells.without(NONE).codes >= 0)
+        is_filled = cells.without(NONE).codes >= 0
+        is_misfit = np.isnan(values) & is_filled
         fate = "are left out" if isinstance(column, ClassLabel | QuantityLabel) else "count as gaps"
     if not is_misfit.any():
         return ""

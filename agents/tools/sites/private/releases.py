@@ -1,4 +1,7 @@
-"""Let the answers of one study leave a site: add noise to each, keep it in case it is asked again, and pay for it.
+"""Release the answers of one differentially private study from a site.
+
+Each answer gets noise, is stored in case the same *question* is asked again, and is paid for from the site's privacy
+budget (``budget.py``, which explains costs). A *version* is a digest of the site's files.
 
 Training rows and held-out rows are different rows, so both can spend the study's whole cost. That needs the same
 division in all answers, so a study whose files have changed gets no scores.
@@ -36,7 +39,15 @@ def too_costly(budget: Budget, run: SiteRun) -> SiteProblemError:
 
 
 class Releases:
-    """The answers of a study with this ε, whose noise so many sites share."""
+    """The answers of one study.
+
+    Args:
+        sharing: the number of sites that add the noise of the training together.
+
+    Attributes:
+        cost: the most that the whole study may cost.
+        seed: the secret that decides which rows the study holds out.
+    """
 
     def __init__(self, budget: Budget, run: SiteRun, epsilon: float, sharing: int) -> None:
         self._budget = budget
@@ -65,7 +76,8 @@ class Releases:
         """Return bounded sums over the training rows with noise. Raise SiteProblemError beyond the study's cost."""
         cost = self.cost * share
         with self._budget.lock:
-            if (earlier := self._earlier(question)) is not None:
+            earlier = self._earlier(question)
+            if earlier is not None:
                 return earlier
             account = self._account.model_copy()
             account.cost += cost
@@ -74,12 +86,14 @@ class Releases:
             if account.is_scored or account.cost > self.cost * ROUNDING:
                 message = "the coordinator asks for more answers than the study's ε pays for"
                 raise SiteProblemError("many_steps", message, hint="ask the coordinator why")
-            return self._paid(question, with_noise(sums, cost * self._sharing, self._budget.random_bytes), account)
+            answer = with_noise(sums, cost * self._sharing, self._budget.random_bytes)
+            return self._paid(question, answer, account)
 
     def of_held_out(self, question: str, version: str, sums: Floats) -> Integers | None:
         """Return bounded sums over the held-out rows with all the noise, or None if the study can have no more."""
         with self._budget.lock:
-            if (earlier := self._earlier(question)) is not None:
+            earlier = self._earlier(question)
+            if earlier is not None:
                 return earlier
             account = self._account.model_copy()
             if account.is_scored or account.versions != {self._division(version)}:
@@ -87,9 +101,11 @@ class Releases:
             account.cost = max(account.cost, self.cost)
             account.unshared = max(account.unshared, self.cost)
             account.is_scored = True
-            return self._paid(question, with_noise(sums, self.cost, self._budget.random_bytes), account)
+            answer = with_noise(sums, self.cost, self._budget.random_bytes)
+            return self._paid(question, answer, account)
 
     def _division(self, version: str) -> str:
+        """Return a digest of all that decides which rows are held out."""
         return _digest(f"{self.seed} {version}".encode())
 
     def _file(self, question: str) -> Path:

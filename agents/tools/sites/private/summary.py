@@ -1,6 +1,8 @@
-"""Draw the summary of a site with a privacy budget once, keep it, and pay for it when it leaves.
+"""Provide the summary of a site's columns with noise, for a site with a privacy budget (``--epsilon``).
 
-New rows get no new summary. That would cost budget, and each fit measures the distributions again.
+The coordinator needs the summaries of all sites to agree on a schema. The noise is drawn once and stored as a draft,
+so that the operator can read it first. The site pays for it only when it leaves. New rows get no new summary: that
+would cost budget, and each fit measures the distributions again.
 """
 
 from __future__ import annotations
@@ -15,10 +17,11 @@ from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE, WORDS_DELTA, cost_of, deviation_for, with_noise
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.sites.budget import BUDGET, Account, Budget
+from fedbus.agents.tools.sites.data_files import opened_data
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.private.reading import tables_of
-from fedbus.agents.tools.sites.site_data import opened_data, summary_json
 from fedbus.agents.tools.sites.study_book import SUMMARY
+from fedbus.agents.tools.sites.summaries import summary_json
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
 
@@ -61,7 +64,8 @@ def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
         budget.rows = len(table)
         layout = json.dumps([sorted(table.columns), sorted(setup.mapping), sorted(setup.allowed)])
         for draft in drafts:
-            if draft.layout == layout and (draft.key in budget.ledger.accounts or draft.cost == cost):
+            is_paid = draft.key in budget.ledger.accounts
+            if draft.layout == layout and (is_paid or draft.cost == cost):
                 return draft.content
         number = len(drafts) + 1
         noise = Noise(
@@ -81,6 +85,8 @@ def pay_for_summary(content: bytes, budget: Budget) -> bool:
     """Return whether a result of ``private_summary`` may leave. To send it again costs nothing."""
     for draft in _drafts(budget):
         if draft.content == content:
+            if draft.key in budget.ledger.accounts:
+                return True
             account = Account(name=SUMMARY, cost=draft.cost, unshared=draft.cost, rows=draft.rows)
-            return draft.key in budget.ledger.accounts or budget.pay(draft.key, account)
+            return budget.pay(draft.key, account)
     return False

@@ -1,4 +1,8 @@
-"""Decide whether a site's budget allows a run, and tell its operator what the noise promises and what it costs."""
+"""Weigh the noise of a run (``--row-epsilon``) against a site's privacy budget (``--epsilon``).
+
+``admitted_fit`` refuses a run that the site cannot accept, and ``noisy_lines`` states the same terms for its operator.
+With secure aggregation, ``sharing`` sites each add only a part of the noise, so they have to trust each other.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ def admitted_fit(setup: SiteSetup, run: SiteRun) -> NoisyFit:
         raise SiteProblemError("needs_noise", message, hint="ask the coordinator for such a run")
     budget = setup.budget
     if budget is None:
-        # The noise takes the place of the rules for knots and steps, so it must be worth something.
+        # A fit with noise skips the checks of `--min-count` on knots and steps, so the noise must really protect.
         if fit.epsilon > LARGEST_USEFUL_EPSILON and setup.min_count > 1:
             message = f"the run has ε = {fit.epsilon:g}, and a site without --epsilon takes {LARGEST_USEFUL_EPSILON:g}"
             raise SiteProblemError("unprotected", message, hint="ask the coordinator for a smaller --row-epsilon")
@@ -51,7 +55,8 @@ def noisy_lines(setup: SiteSetup, run: SiteRun) -> Iterator[str]:
         )
     else:
         yield f"noise: this site adds all of it, for ε = {fit.epsilon:g}"
-    if (budget := setup.budget) is None:
+    budget = setup.budget
+    if budget is None:
         yield "budget: none; without --epsilon, this site also answers without noise, so its rows have no promise"
         return
     whole = cost_of(budget.epsilon)

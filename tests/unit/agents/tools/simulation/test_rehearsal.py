@@ -10,7 +10,7 @@ import pytest
 import fedbus
 from fedbus.agents.core.schemas.events import ModelPublished, UserEvaluated
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
-from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
 from fedbus.bus.errors import FedbusError
 from tests.commands.federation import STUDY, only, patients
 

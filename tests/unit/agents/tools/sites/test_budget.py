@@ -21,7 +21,7 @@ from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.agents.tools.sites.opening import first_summary
 from fedbus.agents.tools.sites.private.releases import Releases
 from fedbus.agents.tools.sites.private.summary import pay_for_summary
-from fedbus.agents.tools.sites.site_data import merged_schema
+from fedbus.agents.tools.sites.summaries import merged_schema
 from fedbus.bus.errors import FedbusError
 from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.notation import Notation

@@ -10,7 +10,7 @@ import pytest
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.sites import data_watch
 from fedbus.agents.tools.sites.answered_data import ANSWERED, compare_rows
-from fedbus.agents.tools.sites.site_data import summary_of
+from fedbus.agents.tools.sites.summaries import summary_of
 from tests.unit.agents.tools.sites.test_site_data import own_folder, patients, photos, site
 
 __all__ = ["own_folder"]

@@ -16,7 +16,7 @@ import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
 from fedbus.bus.errors import FedbusError
 from tests.fits import assert_as_pooled, cohort
 

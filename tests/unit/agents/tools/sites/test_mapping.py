@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from fedbus.agents.tools.sites.data_files import check_mapping, opened_data
 from fedbus.agents.tools.sites.learner import SiteProblemError
-from fedbus.agents.tools.sites.site_data import check_mapping, opened_data, summary_of
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.data.sites.split_rule import Split
 from tests.unit.agents.tools.sites.test_site_data import agree, count_examples, own_folder, patients, photos, site
 

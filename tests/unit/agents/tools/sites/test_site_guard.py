@@ -15,7 +15,8 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.tools.cli.artifacts import app as artifacts_app
 from fedbus.agents.tools.sites.doubts import doubts_of
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
-from fedbus.agents.tools.sites.site_data import read_examples, read_site_examples, summary_of
+from fedbus.agents.tools.sites.site_data import read_examples, read_site_examples
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tokens import BYTES
 from tests.unit.agents.tools.sites.test_site_data import SCHEMA, agree, code_run, learner_of, own_folder, patients, site

@@ -11,7 +11,8 @@ import pytest
 
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.site_data import read_examples, summary_of
+from fedbus.agents.tools.sites.site_data import read_examples
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.data.class_names import read_class_names
 from fedbus.data.errors import ClassNamesError, PreparationError
 from fedbus.data.preparing.options import Preparation

@@ -1,0 +1,54 @@
+"""Open a site's data files, with its options ``--without`` and ``--map`` applied.
+
+The readers are those of ``fedbus data prepare``, whose notes and errors can advise options that ``fedbus site join``
+does not have. This module removes such advice.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache
+
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.bus.errors import FedbusError
+from fedbus.data import errors
+from fedbus.data.sites.mapping import check_values, mapped
+from fedbus.data.sites.source import SiteSource, open_source
+from fedbus.data.wording import Note
+
+log = logging.getLogger(__name__)
+OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow|map\b)[a-z]")
+"""Finds advice of the readers that only `fedbus data prepare` can follow."""
+_PLAIN_HINT = "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31"
+
+
+def check_mapping(setup: SiteSetup) -> None:
+    """Raise SiteProblemError if ``--map`` names a value that the data lack."""
+    with opened_data(setup) as (source, _):
+        check_values(source, setup.mapping)
+
+
+@contextmanager
+def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
+    """Yield the site's data, and a function that logs each note once. Turn the readers' errors into problems."""
+
+    @cache
+    def note(sentence: str) -> None:
+        # The ranges of a merged schema are estimates, so values outside them are normal.
+        if re.search(r"values? outside ", sentence):
+            return
+        clauses = [clause for clause in sentence.split("; ") if not OTHER_OPTION.search(clause)]
+        log.info("%s", "; ".join(clauses) or sentence)
+
+    try:
+        with open_source(setup.data, setup.held_out, setup.without, note) as source:
+            yield mapped(source, setup.mapping, setup.allowed), note
+    except FedbusError as error:
+        is_about_data = type(error).__module__ == errors.__name__
+        if not is_about_data:
+            raise
+        hint = _PLAIN_HINT if OTHER_OPTION.search(error.hint) else error.hint
+        raise SiteProblemError("unfit_data", error.message, hint=hint) from error

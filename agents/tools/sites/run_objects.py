@@ -1,0 +1,59 @@
+"""Give a site's worker threads the stored objects of a run, such as its models and the settings of its tasks.
+
+Training and reading happen in threads, and downloads in the event loop. This module connects the two.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from pydantic import BaseModel, ValidationError
+
+from fedbus.agents.runtime.address import GatewayUnreachableError
+from fedbus.agents.runtime.gateway_connection import patiently
+from fedbus.agents.tools.sites.context import SiteContext
+from fedbus.agents.tools.sites.learner import SiteProblemError
+from fedbus.bus.errors import ObjectCorruptError
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import Ref
+
+M = TypeVar("M", bound=BaseModel)
+UPGRADE_HINT = "if the coordinator has a later version of fedbus, install that one"
+
+
+class RunObjects:
+    """Create it in the event loop, and call its methods from other threads.
+
+    Args:
+        check: is called before each attempt to download. It raises an error to end the wait.
+    """
+
+    def __init__(self, site: SiteContext, check: Callable[[], None]) -> None:
+        self._site = site
+        self._check = check
+        self._loop = asyncio.get_running_loop()
+
+    def document(self, kind: type[M], ref: Ref) -> M:
+        """Parse a JSON object. An unknown field raises SiteProblemError, because it could change the training."""
+        try:
+            return kind.model_validate_json(self.file_of(ref).read_bytes())
+        except ValidationError as error:
+            message = f"this site cannot read the run's {kind.__name__}: {describe_error(error)}"
+            raise SiteProblemError("failed", message, hint=UPGRADE_HINT) from None
+
+    def file_of(self, ref: Ref) -> Path:
+        """Return the local file with an object. This blocks for as long as the gateway is unreachable."""
+        download = patiently(partial(self._download, ref))
+        return asyncio.run_coroutine_threadsafe(download, self._loop).result()
+
+    async def _download(self, ref: Ref) -> Path:
+        self._check()
+        try:
+            return await self._site.objects.path(ref)
+        except ObjectCorruptError as error:
+            # Such bytes come from a proxy. The gateway sends no object that does not have its digest.
+            raise GatewayUnreachableError(error.message) from None
