@@ -1,4 +1,8 @@
-"""When the updates of a simulated run arrive: as soon as they are trained, or in the virtual time of devices."""
+"""Decide when the updates of a simulated run arrive: as soon as they are trained, or in the virtual time of devices.
+
+``SimulatedRun`` passes the tasks of a round to ``begin``, which has a ``Crew`` train them. It then takes the updates
+one by one from ``next``. A fleet describes the speed and the availability of each user's device.
+"""
 
 from __future__ import annotations
 
@@ -7,40 +11,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from itertools import repeat
-from typing import Protocol
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
-from fedbus.agents.tools.simulation.devices import Fleet
-from fedbus.agents.tools.simulation.learner import RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
-from fedbus.agents.tools.simulation.time_shares import TimeShares
+from fedbus.agents.tools.simulation.crews import Crew
+from fedbus.agents.tools.simulation.fleet import Fleet
+from fedbus.agents.tools.simulation.round_data import RoundInputs, TrainedUpdate
 
 CLIENT = "simulation"
 """Name of the client in the events of a simulation without devices."""
-
-
-class Crew(Protocol):
-    """Trains the tasks of a simulated run."""
-
-    @property
-    def engine(self) -> str:
-        """Name of the software that trains, as events contain it."""
-
-    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Yield the updates of the tasks in their order."""
-
-
-class ScoringCrew(Crew, Protocol):
-    """Also evaluates the run's models: the processes of this machine, or the workers of a cluster."""
-
-    def evaluate(self, model: Vector, end: RoundEnd) -> None:
-        """Begin to evaluate a model."""
-
-    def scores(self) -> Scores:
-        """Return the result of the oldest evaluation, and wait for it."""
-
-    def time_shares(self) -> TimeShares:
-        """Return what the cores have done so far."""
 
 
 @dataclass(frozen=True)
@@ -73,7 +52,8 @@ class InOrder:
 
     def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
         """Have the tasks trained."""
-        self._coming = map(Arrival, tasks, crew.train(tasks, shared), repeat(shared.spec.base_model.sha256))
+        updates = crew.train(tasks, shared)
+        self._coming = map(Arrival, tasks, updates, repeat(shared.spec.base_model.sha256))
 
     def next(self, until: datetime | None) -> Arrival | None:
         """Return the next update, and wait until it is trained."""
@@ -109,17 +89,18 @@ class VirtualTime:
             if begin_s is not None and not self.fleet.drops_out(task.user, task.round):
                 begins[task.user] = begin_s
         done = [task for task in tasks if task.user in begins]
-        if (limit_s := shared.spec.time_limit_s) is not None:
-            shared = replace(
-                shared, most_trained={task.user: self._most_trained(task, shared, limit_s) for task in done}
-            )
+        limit_s = shared.spec.time_limit_s
+        if limit_s is not None:
+            most_trained = {task.user: self._most_trained(task, shared, limit_s) for task in done}
+            shared = replace(shared, most_trained=most_trained)
         for task, trained in zip(done, crew.train(done, shared), strict=True):
             self._schedule(task, trained, shared, begins[task.user])
 
     def _most_trained(self, task: TaskAssigned, shared: RoundInputs, limit_s: float) -> float:
         """Return the number of examples that the user's device trains until the task's time limit."""
         device = self.fleet.device(task.user)
-        left_s = limit_s - self._fetch_s(task, shared) - device.training_s(len(task.labels), 0)
+        predict_s = device.training_s(predicted=len(task.labels), trained=0)
+        left_s = limit_s - self._fetch_s(task, shared) - predict_s
         return left_s * device.examples_per_s
 
     def _fetch_s(self, task: TaskAssigned, shared: RoundInputs) -> float:
@@ -129,14 +110,17 @@ class VirtualTime:
         return size / self.fleet.device(task.user).download_bytes_s
 
     def _schedule(self, task: TaskAssigned, trained: TrainedUpdate, shared: RoundInputs, begin_s: float) -> None:
+        """Queue an update for the time at which its upload ends, unless the device is offline by then."""
         device = self.fleet.device(task.user)
         metrics = trained.metrics
         fetch_s = self._fetch_s(task, shared)
-        predict_s = device.training_s(len(task.labels), 0)
-        train_s = device.training_s(0, metrics.trained_images if metrics else 0)
+        predict_s = device.training_s(predicted=len(task.labels), trained=0)
+        train_s = device.training_s(predicted=0, trained=metrics.trained_images if metrics else 0)
         # Ditto trains a second model for as long, which the metrics do not show.
-        trained_s = begin_s + fetch_s + predict_s + train_s * (2 if shared.spec.ditto else 1)
-        arrives_s = trained_s + (len(trained.data) + len(trained.state or b"")) / device.upload_bytes_s
+        models = 2 if shared.spec.ditto else 1
+        trained_s = begin_s + fetch_s + predict_s + train_s * models
+        upload_bytes = len(trained.data) + len(trained.state or b"")
+        arrives_s = trained_s + upload_bytes / device.upload_bytes_s
         if arrives_s > self.fleet.available_until(task.user, begin_s):
             return
         if metrics is not None:
@@ -154,9 +138,12 @@ class VirtualTime:
     def next(self, until: datetime | None) -> Arrival | None:
         """Return the next update that arrives by ``until``, or None. The clock jumps to it, or to ``until``."""
         until_s = None if until is None else (until - self.start).total_seconds()
-        if self._coming and (until_s is None or self._coming[0][0] <= until_s):
-            self._now_s, _, arrival = heapq.heappop(self._coming)
-            return arrival
+        if self._coming:
+            arrives_s, _, arrival = self._coming[0]
+            if until_s is None or arrives_s <= until_s:
+                heapq.heappop(self._coming)
+                self._now_s = arrives_s
+                return arrival
         if until_s is not None:
             self._now_s = max(self._now_s, until_s)
         return None

@@ -43,14 +43,12 @@ from fedbus.agents.runtime.own_code.results import check_update, layout_of, stat
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.own_code.source import OwnCodeError
 from fedbus.agents.tools.simulation.custom_training import check_state_kept, metrics_of
-from fedbus.agents.tools.simulation.learner import (
+from fedbus.agents.tools.simulation.learner import MAX_ENGINE_NAME, EngineLearner, RunData, SimulatedLearner
+from fedbus.agents.tools.simulation.round_data import (
     BEFORE_TRAINING,
-    EngineLearner,
     RoundEnd,
     RoundInputs,
-    RunData,
     Scores,
-    SimulatedLearner,
     TrainedUpdate,
     Vector,
     checked_update,
@@ -80,7 +78,7 @@ class SimulatedCodeLearner(SimulatedLearner):
     @property
     def engine(self) -> str:
         """Name of the file, as events contain it."""
-        return f"code {self._code.source.name}"[:64]
+        return f"code {self._code.source.name}"[:MAX_ENGINE_NAME]
 
     @cached_property
     def _process(self) -> CodeProcess:

@@ -1,4 +1,8 @@
-"""Copy the data and the model of an earlier run into memory, so that a simulation can start from them."""
+"""Copy the data and the model of an earlier run into memory, so that a simulation can start from them.
+
+The earlier run is on a broker or in a recording. ``RunObjects`` reuses both its examples and its model, as a fork does.
+``DataForModel`` reuses only the model, with new data.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,6 @@ class CopiedSources:
 
     objects: MemoryObjects
     artifacts: Path
-
     code: OwnCode | None = None
 
 
@@ -42,16 +45,20 @@ async def copy_sources(bus: EventBus, sources: RunObjects | DataForModel, folder
                 await copies.put(await bus.objects.get(ref), media_type=ref.media_type)
 
     if isinstance(sources, DataForModel):
-        dataset, artifacts, base_model = sources.trained_on, sources.artifacts, sources.base_model
+        dataset = sources.trained_on
+        artifacts = sources.artifacts
+        base_model = sources.base_model
     else:
-        dataset, artifacts, base_model = [
-            await _reference(bus, name) for name in (sources.dataset, sources.artifacts, sources.base_model)
-        ]
+        dataset = await _reference(bus, sources.dataset)
+        artifacts = await _reference(bus, sources.artifacts)
+        base_model = await _reference(bus, sources.base_model)
     await copy((dataset, artifacts, base_model))
     if not isinstance(sources, DataForModel):
         document = await read_document(bus, dataset, RunDataset)
-        shards = (user.clean or user.shard for user in document.users)
-        await copy((document.held_out, document.truth, *shards, *(user.state for user in document.users)))
+        await copy((document.held_out, document.truth))
+        # `clean` has a user's examples from before a simulated attack changed them.
+        await copy(user.clean or user.shard for user in document.users)
+        await copy(user.state for user in document.users)
         if sources.forked_from is not None:
             await copy((sources.forked_from.server_state,))
     manifest = await read_document(bus, artifacts, ArtifactManifest)
@@ -65,7 +72,8 @@ async def copy_sources(bus: EventBus, sources: RunObjects | DataForModel, folder
 
 
 async def _reference(bus: EventBus, name: str) -> Ref:
-    if (ref := await bus.objects.info(name)) is None:
+    ref = await bus.objects.info(name)
+    if ref is None:
         raise ObjectMissingError(
             f"object {name} is missing", hint="a recording has the examples only with --include all"
         )

@@ -1,4 +1,7 @@
-"""Train simulated users with a function of the caller, for instance with another framework or a new method."""
+"""Train simulated users with the function of ``fedbus.simulate(train=...)``, for instance with another framework.
+
+Unlike the file of ``--code``, the function runs in the caller's own Python.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +18,8 @@ from fedbus.agents.runtime.own_code.child.task import UserTask as UserTask
 from fedbus.agents.runtime.own_code.child.task import checked_result
 from fedbus.agents.runtime.own_code.child.tensors import split
 from fedbus.agents.runtime.own_code.child.wrong_result import WrongResult
-from fedbus.agents.tools.simulation.learner import (
-    EngineLearner,
-    RoundInputs,
-    RunData,
-    TrainedUpdate,
-    Vector,
-    checked_update,
-)
+from fedbus.agents.tools.simulation.learner import MAX_ENGINE_NAME, EngineLearner, RunData
+from fedbus.agents.tools.simulation.round_data import RoundInputs, TrainedUpdate, Vector, checked_update
 from fedbus.bus.errors import FedbusError
 
 
@@ -83,13 +80,14 @@ class CustomLearner(EngineLearner):
 
     def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool) -> None:
         super().__init__(data)
-        self._train, self._keeps_states = train, keeps_states
+        self._train = train
+        self._keeps_states = keeps_states
         self._shapes = {tensor.name: tensor.shape for tensor in data.manifest.trainable}
 
     @property
     def engine(self) -> str:
         """Name of the function, as events contain it."""
-        return f"function {getattr(self._train, '__name__', 'train')}"[:64]
+        return f"function {getattr(self._train, '__name__', 'train')}"[:MAX_ENGINE_NAME]
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""
@@ -110,7 +108,8 @@ class CustomLearner(EngineLearner):
             return self._examples(task)
 
         # Torch trains in place, in the memory of the array that it was given.
-        base, control = shared.base.copy(), shared.control
+        base = shared.base.copy()
+        control = shared.control
         user = UserTask(
             task.user,
             task.round,
@@ -127,7 +126,7 @@ class CustomLearner(EngineLearner):
             result = self.arithmetic.timed(self._train)(base, user)
             trained, state = checked_result(result, user, has_control=shared.spec.has_control)
         except WrongResult as error:
-            raise TrainingFunctionError(error.args[0], hint=error.args[1]) from None
+            raise TrainingFunctionError(error.message, hint=error.hint) from None
         except TrainingFunctionError:
             raise
         except Exception as error:

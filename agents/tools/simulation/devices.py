@@ -1,7 +1,7 @@
-"""The devices of simulated users: how long they train and transfer, and when they are available.
+"""Draw the devices of simulated users at random: their speeds, their networks, and when they are available.
 
-A fleet is the devices of all users. ``SimulatedFleet`` draws them from the distributions of a ``FleetSpec``, and
-``FaultyFleet`` adds faults of single devices for tests.
+A fleet is the devices of all users (``fleet.py``). ``SimulatedFleet`` draws them from the distributions of a
+``FleetSpec``.
 
 Everything about a user's device follows from the seed and the user's name. So it depends neither on other users nor on
 the order of the calls, and nothing is stored.
@@ -10,44 +10,37 @@ the order of the calls, and nothing is stored.
 from __future__ import annotations
 
 import math
-from collections import defaultdict
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
 from difflib import get_close_matches
 from hashlib import sha256
 from math import cos, exp, floor, inf, log, sin, sqrt, tau
 from struct import Struct
-from typing import Any, NamedTuple, Protocol
+from typing import Any
 
 from pydantic import Field, ValidationError, model_validator
 
-from fedbus.bus.errors import FedbusError
+from fedbus.agents.tools.simulation.device_faults import DeviceFault as DeviceFault  # MOVED
+from fedbus.agents.tools.simulation.device_faults import FaultyFleet as FaultyFleet  # MOVED
+from fedbus.agents.tools.simulation.device_faults import LostUpdate as LostUpdate  # MOVED
+from fedbus.agents.tools.simulation.device_faults import Offline as Offline  # MOVED
+from fedbus.agents.tools.simulation.device_faults import SlowDevice as SlowDevice  # MOVED
+from fedbus.agents.tools.simulation.fleet import DAY_S, EARLY_S, FleetError
+from fedbus.agents.tools.simulation.fleet import Device as Device  # MOVED
+from fedbus.agents.tools.simulation.fleet import Fleet as Fleet  # MOVED
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
 
-DAY_S = 86_400.0
-"""Seconds of a day, after which the pattern of day and night repeats."""
-PREDICTION_COST = 1 / 3
-"""Time to predict an example, relative to training on it. The backward pass takes about twice as long as the forward
-pass, as FedScale assumes, too."""
-EARLY_S = 1e-3
-"""Seconds before its start from which a period counts. A simulated clock may round the start down."""
 _unpack = Struct("<8I").unpack
 _UNIT = 2.0**-32
-_TURN, _DAILY = tau * _UNIT, tau / DAY_S
-_GOLDEN_STEP, _ROOT_STEP = (sqrt(5) - 1) / 2, sqrt(2) - 1
+"""Turns a random number of 32 bits into a fraction of 1."""
+_TURN = tau * _UNIT
+"""Turns it into an angle."""
+_DAILY = tau / DAY_S
+"""Turns seconds into the angle of the time of day."""
+_GOLDEN_STEP = (sqrt(5) - 1) / 2
+_ROOT_STEP = sqrt(2) - 1
 """Steps between the draws of successive cycles. Multiples of an irrational number fill the unit interval evenly, and
 take less time than another hash."""
-
-
-class FleetError(FedbusError):
-    """Simulated devices have an unknown name or setting, or their file cannot be used.
-
-    The hint has a valid one. fedbus does not open pickle files, because they can run programs. Convert them to JSON
-    first.
-    """
-
-    code = "devices_invalid"
 
 
 class FleetSpec(Frozen):
@@ -145,52 +138,16 @@ def spec_with(base: FleetSpec, settings: Mapping[str, Any]) -> FleetSpec:
     for name in settings:
         if name not in FleetSpec.model_fields:
             near = get_close_matches(name, FleetSpec.model_fields, n=1)
+            suggestion = f"did you mean {near[0]}? " if near else ""
             raise FleetError(
                 f"devices have no setting {name!r}",
-                hint=f"{f'did you mean {near[0]}? ' if near else ''}there are {', '.join(FleetSpec.model_fields)}",
+                hint=f"{suggestion}there are {', '.join(FleetSpec.model_fields)}",
             )
     try:
         checked = FleetSpec.model_validate({**base.model_dump(), **settings})
     except ValidationError as error:
         raise FleetError(f"these devices are impossible: {describe_error(error)}") from None
     return FleetSpec.model_construct(set(settings), **checked.model_dump())
-
-
-class Device(NamedTuple):
-    """One user's device.
-
-    Attributes:
-        examples_per_s: examples trained per second.
-        download_bytes_s: bytes received per second.
-        upload_bytes_s: bytes sent per second.
-    """
-
-    examples_per_s: float
-    download_bytes_s: float
-    upload_bytes_s: float
-
-    def training_s(self, predicted: int, trained: int) -> float:
-        """Return the seconds to predict and train so many examples. Each epoch and augmented copy counts."""
-        return (predicted * PREDICTION_COST + trained) / self.examples_per_s
-
-
-class Fleet(Protocol):
-    """The devices of all users. Times are in seconds since the start of the run."""
-
-    def device(self, user: str) -> Device:
-        """Return the user's device."""
-
-    def begins_at(self, user: str, at_s: float) -> float | None:
-        """Return when the device is available next: ``at_s`` if it is then, or None if it never is again."""
-
-    def available_until(self, user: str, at_s: float) -> float:
-        """Return when the device's current available period ends.
-
-        The result is infinity for a device that stays available, and ``at_s`` for one that is not available then.
-        """
-
-    def drops_out(self, user: str, round: int) -> bool:
-        """Return whether the device drops out of its task in this round, for instance because its power ends."""
 
 
 class SimulatedFleet:
@@ -204,25 +161,30 @@ class SimulatedFleet:
         self.spec = spec
         self._seed = seed
         # Reading a plain attribute takes a third of the time of a model's field, and there can be millions of users.
-        self._speeds = spec.examples_per_s, spec.examples_per_s / spec.slowdown
+        self._usual_speed = spec.examples_per_s
+        self._slow_speed = spec.examples_per_s / spec.slowdown
         self._slow_below = spec.slow / _UNIT
-        self._spreads = spec.spread, spec.network_spread
-        self._bandwidths = spec.download_bytes_s, spec.upload_bytes_s
+        self._spread = spec.spread
+        self._network_spread = spec.network_spread
+        self._download = spec.download_bytes_s
+        self._upload = spec.upload_bytes_s
         self._is_always_available = spec.available == 1
-        self._cycle_s, self._share, self._swing = spec.cycle_s, spec.available, spec.swing
+        self._cycle_s = spec.cycle_s
+        self._share = spec.available
+        self._swing = spec.swing
         self._latest: tuple[str, tuple[int, ...]] = "", ()
         """The latest user and the random numbers that belong to it, since callers ask several things about a user."""
 
     def device(self, user: str) -> Device:
         """Return the user's device."""
-        first, second, third, _, _, _, _, _ = self._drawn(user)
+        radius_draw, angle_draw, slow_draw, _, _, _, _, _ = self._drawn(user)
         # Two independent normal numbers from two uniform ones (Box and Muller 1958).
-        radius, angle = sqrt(-2 * log((first + 0.5) * _UNIT)), second * _TURN
-        spread, network_spread = self._spreads
-        download, upload = self._bandwidths
-        network = exp(network_spread * radius * sin(angle))
-        speed = self._speeds[third < self._slow_below] * exp(spread * radius * cos(angle))
-        return Device(speed, download * network, upload * network)
+        radius = sqrt(-2 * log((radius_draw + 0.5) * _UNIT))
+        angle = angle_draw * _TURN
+        network = exp(self._network_spread * radius * sin(angle))
+        median_speed = self._slow_speed if slow_draw < self._slow_below else self._usual_speed
+        speed = median_speed * exp(self._spread * radius * cos(angle))
+        return Device(speed, self._download * network, self._upload * network)
 
     def begins_at(self, user: str, at_s: float) -> float | None:
         """Return when the device is available next."""
@@ -246,6 +208,7 @@ class SimulatedFleet:
         return dropout > 0 and hashed(f"{self._seed}/dropout/{round}/{user}")[0] * _UNIT < dropout
 
     def _drawn(self, user: str) -> tuple[int, ...]:
+        """Return a user's eight random numbers. The first three decide the device, and the next three its periods."""
         latest, drawn = self._latest
         if latest != user:
             drawn = hashed(f"{self._seed}/device/{user}")
@@ -254,89 +217,22 @@ class SimulatedFleet:
 
     def _period(self, user: str, at_s: float, later: int) -> tuple[float, float]:
         """Return start and end of the available period in the cycle at ``at_s``, or so many cycles later."""
-        cycle_s, share = self._cycle_s, self._share
+        cycle_s = self._cycle_s
+        share = self._share
         _, _, _, offset, length, place, _, _ = self._drawn(user)
         number = floor((at_s + EARLY_S) / cycle_s + offset * _UNIT) + later
         begin = (number - offset * _UNIT) * cycle_s
         if self._swing:
             share *= 1 + self._swing * cos((begin + cycle_s / 2) * _DAILY)
-        # The length is uniform, with the share as its mean.
+        length_fraction = (length * _UNIT + number * _GOLDEN_STEP) % 1
+        place_fraction = (place * _UNIT + number * _ROOT_STEP) % 1
+        # The available part of the cycle is uniform, with the share as its mean, and stays between 0 and 1.
         widest = share if share < 0.5 else 1 - share
-        part = share + widest * (2 * ((length * _UNIT + number * _GOLDEN_STEP) % 1) - 1)
-        start = begin + (place * _UNIT + number * _ROOT_STEP) % 1 * (1 - part) * cycle_s
+        part = share + widest * (2 * length_fraction - 1)
+        start = begin + place_fraction * (1 - part) * cycle_s
         return start, start + part * cycle_s
 
 
 def hashed(text: str) -> tuple[int, ...]:
     """Return eight independent random numbers of 32 bits, which are always the same for this text."""
     return _unpack(sha256(text.encode()).digest())
-
-
-@dataclass(frozen=True)
-class LostUpdate:
-    """The user's device drops out of its task in this round, or in each one if ``round`` is None."""
-
-    user: str
-    round: int | None = None
-
-
-@dataclass(frozen=True)
-class SlowDevice:
-    """The user's device needs so many times longer to train, download and upload."""
-
-    user: str
-    factor: float
-
-
-@dataclass(frozen=True)
-class Offline:
-    """The user's device is not available in this period, in seconds since the start of the run."""
-
-    user: str
-    from_s: float = 0.0
-    to_s: float = inf
-
-
-DeviceFault = LostUpdate | SlowDevice | Offline
-
-
-class FaultyFleet:
-    """Devices with faults. Those of other users stay as they are in ``fleet``."""
-
-    def __init__(self, fleet: Fleet, faults: Iterable[DeviceFault]) -> None:
-        self._fleet = fleet
-        self._lost: set[tuple[str, int | None]] = set()
-        self._slowdowns: dict[str, float] = defaultdict(lambda: 1.0)
-        self._offline: dict[str, list[Offline]] = defaultdict(list)
-        for fault in faults:
-            match fault:
-                case LostUpdate(user, round):
-                    self._lost.add((user, round))
-                case SlowDevice(user, factor):
-                    self._slowdowns[user] *= factor
-                case Offline(user):
-                    self._offline[user].append(fault)
-
-    def device(self, user: str) -> Device:
-        """Return the user's device."""
-        device, factor = self._fleet.device(user), self._slowdowns.get(user, 1.0)
-        return Device(*(speed / factor for speed in device))
-
-    def begins_at(self, user: str, at_s: float) -> float | None:
-        """Return when the device is available next, or None if it never is again."""
-        begin = self._fleet.begins_at(user, at_s)
-        for fault in sorted(self._offline.get(user, ()), key=lambda fault: fault.from_s):
-            if begin is None or fault.to_s == inf > fault.from_s <= begin:
-                return None
-            if fault.from_s <= begin < fault.to_s:
-                begin = self._fleet.begins_at(user, fault.to_s)
-        return begin
-
-    def available_until(self, user: str, at_s: float) -> float:
-        """Return the end of the available period at ``at_s``, or ``at_s`` if the device is not available then."""
-        ends = [max(at_s, fault.from_s) for fault in self._offline.get(user, ()) if at_s < fault.to_s]
-        return min([self._fleet.available_until(user, at_s), *ends])
-
-    def drops_out(self, user: str, round: int) -> bool:
-        """Return whether the device drops out of its task in this round."""
-        return bool(self._lost & {(user, round), (user, None)}) or self._fleet.drops_out(user, round)

@@ -1,4 +1,8 @@
-"""Open the devices that a person names on the command line or in a program."""
+"""Turn the text of ``--devices`` into a fleet, the simulated devices of all users.
+
+The text names built-in distributions, such as ``phones``, or a trace, which is a file with measurements of real
+devices. Settings can follow.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +10,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from fedbus.agents.core.schemas.setting import parse_setting
-from fedbus.agents.tools.simulation.devices import FLEETS, FleetError, FleetSpec, SimulatedFleet, spec_with
-from fedbus.agents.tools.simulation.traces import TracedFleet
+from fedbus.agents.tools.simulation.devices import FLEETS, FleetSpec, SimulatedFleet, spec_with
+from fedbus.agents.tools.simulation.fleet import FleetError
+from fedbus.agents.tools.simulation.traces import Trace, TracedFleet
 from fedbus.agents.tools.simulation.traces_files import read_trace
 
 _SPEED_SETTINGS = frozenset({"examples_per_s", "spread", "slow", "slowdown"})
@@ -28,8 +33,10 @@ def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
         FleetError: a name, setting or file is missing or invalid.
     """
     head, *rest = [devices] if Path(devices).is_file() else devices.split(",")
-    if "=" in head and not Path(head).is_file():
-        head, rest = "phones", [head, *rest]
+    has_only_settings = "=" in head and not Path(head).is_file()
+    if has_only_settings:
+        rest.insert(0, head)
+        head = "phones"
     settings = dict(map(_setting, rest))
     available = None
     if isinstance(settings.get("available"), str):
@@ -44,9 +51,14 @@ def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
             return SimulatedFleet(spec, seed)
         _check_unused(spec, _PERIOD_SETTINGS, available.source)
         return TracedFleet(None, spec, seed, available)
-    if not Path(head).exists() and not set(head) & set("./\\"):
+    looks_like_path = any(character in head for character in "./\\")
+    if not Path(head).exists() and not looks_like_path:
         raise FleetError(f"unknown devices {head!r}", hint=f"use {', '.join(FLEETS)}, or a file with devices")
-    trace = read_trace(Path(head))
+    return _traced_fleet(read_trace(Path(head)), settings, seed, available)
+
+
+def _traced_fleet(trace: Trace, settings: dict[str, float | str], seed: int, available: Trace | None) -> TracedFleet:
+    """Return the devices of a file. The properties that it lacks are those of phones with these settings."""
     # A file of real devices need not have any that fail.
     spec = spec_with(FLEETS["phones"].model_copy(update={"dropout": 0.0}), settings)
     if trace.examples_per_s is not None:
@@ -65,12 +77,17 @@ def with_files(devices: str, renamed: Callable[[str], str]) -> str:
         devices: a text as for ``open_fleet``.
         renamed: returns the new name for a part that can be the name of a file. Other parts stay as they are.
     """
-    if (whole := renamed(devices)) != devices:
+    # The name of a file can contain commas.
+    whole = renamed(devices)
+    if whole != devices:
         return whole
     parts = []
     for part in devices.split(","):
         name, equals, value = part.partition("=")
-        parts.append(f"{name}={renamed(value.strip())}" if equals and name.strip() == "available" else renamed(part))
+        if equals and name.strip() == "available":
+            parts.append(f"{name}={renamed(value.strip())}")
+        else:
+            parts.append(renamed(part))
     return ",".join(parts)
 
 

@@ -1,4 +1,8 @@
-"""Check the engine and the device that a person names for a simulation, before anything is loaded."""
+"""Resolve ``--engine`` and ``--device`` of a simulation, before any data or model is loaded.
+
+``--device`` is the processor on which torch trains. It is easily confused with ``--devices``, the simulated phones of
+the users, so each error names the option that was probably meant.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,8 @@ def named_device(engine: str | None, device: object, devices: object = None) -> 
     Raises:
         EngineChoiceError: a name is unknown or meant for the other option, or onnxruntime is given a device.
     """
-    if _DEVICE.fullmatch(named := str(devices).lower().replace("gpu", "cuda")):
+    named = str(devices).lower().replace("gpu", "cuda")
+    if _DEVICE.fullmatch(named):
         raise EngineChoiceError(
             f"--devices describes the users' phones, and {devices} is a processor", hint=f"use --device {named}"
         )
@@ -40,7 +45,8 @@ def named_device(engine: str | None, device: object, devices: object = None) -> 
     if device is None and engine != "torch":
         return None
     name = "cpu" if device is None else str(device)
-    if name.partition(",")[0] in FLEETS or set(name) & set("=./"):
+    has_settings_or_path = any(character in name for character in "=./")
+    if name.partition(",")[0] in FLEETS or has_settings_or_path:
         raise EngineChoiceError(
             f"--device is the processor that trains, and {name} describes the users' devices",
             hint=f"use --devices {name}",
@@ -59,7 +65,8 @@ def torch_device(engine: str | None, device: object, devices: object = None) -> 
         PackageMissingError: torch is not installed.
         DeviceError: torch cannot use the device.
     """
-    if (name := named_device(engine, device, devices)) is None:
+    name = named_device(engine, device, devices)
+    if name is None:
         return None
     # After torch, onnxruntime's training build would load its own parts for torch, and configure the root logger.
     importlib.import_module("fedbus.artifacts.engines.sessions")

@@ -1,4 +1,8 @@
-"""Compute the sums of simulated users. They have none of the sites' rules, so every partition gives the same model."""
+"""Do the work of simulated users in a fit: a linear or additive model that the server solves from sums.
+
+In each round, every user (an ``Owner`` of rows) returns the gradient and the Hessian at the server's model. Unlike
+sites, simulated users merge no rare values, so every partition of the rows gives the same model.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +20,12 @@ from fedbus.agents.core.schemas.fits import FitName
 from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.runtime.fit_examples import FitScorer, PreparedRows
 from fedbus.agents.tools.simulation.custom_training import metrics_of
-from fedbus.agents.tools.simulation.learner import (
+from fedbus.agents.tools.simulation.learner import RunData, SimulatedLearner
+from fedbus.agents.tools.simulation.round_data import (
     BEFORE_TRAINING,
     RoundEnd,
     RoundInputs,
-    RunData,
     Scores,
-    SimulatedLearner,
     TrainedUpdate,
     Vector,
     checked_update,
@@ -45,6 +48,7 @@ class SimulatedOwners(SimulatedLearner):
 
     @cached_property
     def _owners(self) -> dict[str, Owner]:
+        """The users whose rows are decoded. As a cached property, it is not pickled for workers."""
         return {}
 
     @cached_property
@@ -68,7 +72,10 @@ class SimulatedOwners(SimulatedLearner):
                 yield checked_update(task.user, TaskResult(NO_DELTA, metrics, sums=sums), shared)
 
     def _owner_of(self, task: TaskAssigned) -> Owner:
-        examples, labels = self._data.pooled or decode_examples(find(self._data.contents, on_server(task.shard)), None)
+        if self._data.pooled:
+            examples, labels = self._data.pooled
+        else:
+            examples, labels = decode_examples(find(self._data.contents, on_server(task.shard)), None)
         if labels is None:
             examples = examples[[label is not None for label in task.labels]]
             labels = np.array([label for label in task.labels if label is not None], np.int64)

@@ -1,4 +1,7 @@
-"""Simulate the helpers of a protected run, with the rules of real ones.
+"""Simulate the helpers of a run with secure aggregation, with the rules of real ones.
+
+Each user adds one mask for each helper to the update, and seals the mask's seed for that helper. After a round, each
+helper publishes the sum of its masks with any noise, so that the aggregator can unmask only the total.
 
 Keys, masks and noise follow from the run's seed, so that a simulation can be repeated. Everybody who knows the seed can
 therefore remove them: a simulation shows the effect of protection, and protects nothing. Updates have no seals.
@@ -50,14 +53,15 @@ class SimulatedHelpers:
     """
 
     def __init__(self, started: RunStarted, objects: MemoryObjects, *, has_masks: bool) -> None:
-        self._started, self._objects, self._has_masks = started, objects, has_masks
-        self._names, seed = protection_of(started.config).helpers, started.config.seed
-        self._statements = [
-            statement_for(
-                started, name, public_key_of(X25519PrivateKey.from_private_bytes(_derived(seed, "seal", name)))
-            )
-            for name in self._names
-        ]
+        self._started = started
+        self._objects = objects
+        self._has_masks = has_masks
+        self._names = protection_of(started.config).helpers
+        seed = started.config.seed
+        self._statements = []
+        for name in self._names:
+            seal_key = X25519PrivateKey.from_private_bytes(_derived(seed, "seal", name))
+            self._statements.append(statement_for(started, name, public_key_of(seal_key)))
         self._runs = [
             HelperRun(started, statement, self._seed_of, partial(simulated_noise, started, statement.helper))
             for statement in self._statements
@@ -79,18 +83,26 @@ class SimulatedHelpers:
     def next(self) -> Payload | None:
         """Return the next answer of a helper, or None if none is due."""
         for statement, run in zip(self._statements, self._runs, strict=True):
-            while isinstance(action := run.decide(), ReadSpec):
+            action = run.decide()
+            while isinstance(action, ReadSpec):
                 run.read_spec(action.spec, self._objects.read(action.spec))
+                action = run.decide()
             if isinstance(action, SealsChecked):
                 return action
             if isinstance(action, NewAnswer):
-                before = self._sums.pop(statement.helper, None)
-                if before is not None and not self._has_masks and before not in self._sums.values():
-                    del self._objects.contents[before]
+                self._forget_sum(statement.helper)
                 total = self._objects.add(action.sum, DEFAULT_TYPE)
                 self._sums[statement.helper] = total.sha256
                 return action.record.event(statement, total)
         return None
+
+    def _forget_sum(self, helper: str) -> None:
+        """Free a helper's previous sum, unless all sums are kept, or another helper has one with the same bytes."""
+        previous = self._sums.pop(helper, None)
+        if previous is None or self._has_masks:
+            return
+        if previous not in self._sums.values():
+            del self._objects.contents[previous]
 
     def _seed_of(self, update: UpdateSubmitted, context: SealContext) -> bytes:
         if not self._has_masks:

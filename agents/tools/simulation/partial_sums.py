@@ -1,4 +1,8 @@
-"""Let a worker return the exact sum of its updates in place of their bytes."""
+"""Let a worker of a simulation return the sum of its users' updates, in place of the bytes of each one.
+
+That saves copying a model for each user. The sum is in fixed point, so the result does not depend on how the users are
+divided among workers. An update stays separate if its norm is so large that the round may still leave it out.
+"""
 
 from __future__ import annotations
 
@@ -15,34 +19,45 @@ from fedbus.agents.core.rounds.round_sum import MAX_BATCHED_PARAMETERS
 from fedbus.agents.core.rounds.update_checks import norm_problem
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.tools.simulation.learner import RoundInputs, SimulatedLearner, TrainedUpdate
+from fedbus.agents.tools.simulation.learner import SimulatedLearner
+from fedbus.agents.tools.simulation.round_data import RoundInputs, TrainedUpdate
+
+_SUM_BYTES_PER_VALUE = 8
 
 
 def train_and_sum(learner: SimulatedLearner, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> list[TrainedUpdate]:
-    """Return the updates of the tasks. Those that are sure to count are summed, if the round allows it and it pays."""
-    config, size = shared.summing, len(shared.base)
-    if config is None or len(tasks) * encoded_size(config.encoding, size) <= 8 * size:
+    """Return the updates of the tasks. Summed ones have no ``data``, and the last of these has the sum as ``total``."""
+    config = shared.summing
+    size = len(shared.base)
+    if config is None or len(tasks) * encoded_size(config.encoding, size) <= _SUM_BYTES_PER_VALUE * size:
         return list(learner.train(tasks, shared))
-    total, updates, last = FixedPointSum(size), list[TrainedUpdate](), None
+    total = FixedPointSum(size)
+    updates: list[TrainedUpdate] = []
+    last_summed = None
     trained = learner.train(tasks, shared)
-    while group := list(islice(trained, max(1, MAX_BATCHED_PARAMETERS // size))):
-        sure = []
-        for it in group:
-            if it.metrics and (norm := it.norm or 0.0) <= OUTLIER_NORM and not norm_problem(norm, config):
-                sure.append((it.data, norm, 1 if config.equal_weights else it.metrics.examples))
-                it, last = replace(it, data=b"", summed_bytes=len(it.data)), len(updates)
-            updates.append(it)
-        _add(total, sure, config)
-    if last is not None:
-        updates[last] = replace(updates[last], total=bytes(total.total))
+    group_size = max(1, MAX_BATCHED_PARAMETERS // size)
+    while group := list(islice(trained, group_size)):
+        sure_to_count = []
+        for update in group:
+            norm = update.norm or 0.0
+            if update.metrics and norm <= OUTLIER_NORM and not norm_problem(norm, config):
+                weight = 1 if config.equal_weights else update.metrics.examples
+                sure_to_count.append((update.data, norm, weight))
+                update = replace(update, data=b"", summed_bytes=len(update.data))
+                last_summed = len(updates)
+            updates.append(update)
+        _add(total, sure_to_count, config)
+    if last_summed is not None:
+        updates[last_summed] = replace(updates[last_summed], total=bytes(total.total))
     return updates
 
 
 def _add(total: FixedPointSum, updates: Sequence[tuple[bytes, float, int]], config: RunConfig) -> None:
-    """Add encoded updates with their norms and weights: at once if they are plain, which is faster."""
+    """Add encoded updates with their norms and weights. Unclipped float32 ones go in as a matrix, which is faster."""
     if len(updates) > 1 and config.encoding == "float32" and config.clip_norm is None:
         contents, _, weights = zip(*updates, strict=True)
-        if total.add_rows(np.frombuffer(b"".join(contents), "<f4").reshape(len(updates), -1), weights, OUTLIER_NORM):
+        rows = np.frombuffer(b"".join(contents), "<f4").reshape(len(updates), -1)
+        if total.add_rows(rows, weights, OUTLIER_NORM):
             return
     for data, norm, weight in updates:
         parts = clipped_parts(data, config.encoding, total.size, config.clip_norm, norm=norm, check=False)

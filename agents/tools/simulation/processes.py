@@ -1,4 +1,8 @@
-"""Start fresh worker processes, and pass values to workers."""
+"""Provide the worker processes that simulations use, on this machine and on a cluster.
+
+A job and its result pass through a ``Mailbox``, and a message on a pipe announces each. A worker is either a fork, or a
+``FreshProcess`` that inherits no memory.
+"""
 
 from __future__ import annotations
 
@@ -15,17 +19,15 @@ import threading
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from multiprocessing.connection import Connection
-from pathlib import Path
-from types import ModuleType
 from typing import Any
-
-import cloudpickle
 
 from fedbus.agents.runtime.machine import ONE_THREAD
 from fedbus.bus.errors import FedbusError
 
 _PROGRAM = """import pkgutil, sys
-(function, *descriptors), sys.path[:], sys.argv[1:] = sys.argv[1].split(), sys.argv[2:], []
+function, *descriptors = sys.argv[1].split()
+sys.path[:] = sys.argv[2:]
+del sys.argv[1:]
 pkgutil.resolve_name(function)(*map(int, descriptors))"""
 """The program of a fresh worker. It takes over its parent's module path before it imports fedbus."""
 
@@ -82,10 +84,12 @@ def _nameless_file() -> int:
 
 def allow_more_files(count: int) -> None:
     """Let this process open so many further files, if the system allows. The usual 1,024 suffice for 200 workers."""
-    soft, _ = limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with contextlib.suppress(OSError, ValueError):
-        if 0 <= soft < (needed := len(os.listdir("/dev/fd")) + count):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (needed, limits[1]))
+        needed = len(os.listdir("/dev/fd")) + count
+        # A negative limit means that there is none.
+        if 0 <= soft < needed:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard))
 
 
 class FreshProcess:
@@ -99,7 +103,8 @@ class FreshProcess:
         self, function: Callable[..., None], connection: Connection, mailboxes: Sequence[Mailbox] = ()
     ) -> None:
         descriptors = [connection.fileno(), *(mailbox.descriptor for mailbox in mailboxes)]
-        call = " ".join(map(str, (f"{function.__module__}:{function.__name__}", *descriptors)))
+        name = f"{function.__module__}:{function.__name__}"
+        call = " ".join([name, *map(str, descriptors)])
         self._process = subprocess.Popen(
             [sys.executable, "-u", "-c", _PROGRAM, call, *map(str, sys.path)],
             pass_fds=descriptors,
@@ -151,38 +156,3 @@ def outcome_of(work: Callable[..., object], *arguments: object) -> object:
         return error
     except Exception:
         return WorkerFailedError(f"a worker process failed:\n{traceback.format_exc()}")
-
-
-def copy_of(value: object) -> bytes:
-    """Pickle a value, with the functions of the user's own modules and the global variables that they use.
-
-    A worker that imported these modules would miss what the program has changed in them, such as a learning rate.
-    """
-    own = [module for module in _own_modules() if module.__name__ not in cloudpickle.list_registry_pickle_by_value()]
-    for module in own:
-        cloudpickle.register_pickle_by_value(module)
-    try:
-        return bytes(cloudpickle.dumps(value))
-    finally:
-        for module in own:
-            cloudpickle.unregister_pickle_by_value(module)
-
-
-def _own_modules() -> Iterator[ModuleType]:
-    """Yield the modules below the working folder or the script's folder that are not installed packages."""
-    own, installed = (Path.cwd(), Path(sys.path[0]).absolute()), (Path(sys.prefix), Path(sys.base_prefix))
-    for name, module in list(sys.modules.items()):
-        # Libraries of cffi pass `isinstance`, but are not modules.
-        if not issubclass(type(module), ModuleType):
-            continue
-        # Other ways to read the attribute would make lazy modules import their content.
-        spec = object.__getattribute__(module, "__dict__").get("__spec__")
-        if spec is None or spec.name != name or name.partition(".")[0] == "fedbus":
-            continue
-        path = Path(spec.origin or "")
-        if path.suffix != ".py" or {"site-packages", "dist-packages"} & set(path.parts):
-            continue
-        # An environment can be in the working folder, and the working folder can be below /usr.
-        folder = next((parent for parent in path.parents if parent in (*installed, *own)), None)
-        if folder is not None and folder not in installed:
-            yield module

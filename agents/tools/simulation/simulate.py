@@ -1,7 +1,8 @@
 """Simulate a run from its settings and sources to its end, in one process and without a disk.
 
-If a training function has its own data, the users are a population without examples. Nothing is stored for such a user,
-so a population can be much larger than a dataset.
+``fedbus simulate``, ``fedbus.simulate`` and experiments all come here. This module checks the options, starts and
+labels the run on a bus in memory, and chooses the parts of its ``SimulatedRun``: the *learner* that trains the users,
+the *crew* of processes in which it does so, and the order in which updates arrive.
 """
 
 from __future__ import annotations
@@ -14,47 +15,46 @@ from functools import partial
 from pathlib import Path
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
-from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted, UserPayload
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.run_commands import begin_run
-from fedbus.agents.runtime.run_control.run_setup import publish_start, put_artifacts
-from fedbus.agents.runtime.run_control.run_sources import AnySources, RunSources, StoredSources, user_name
-from fedbus.agents.tools.simulation.arrivals import Arrivals, InOrder, ScoringCrew, VirtualTime
+from fedbus.agents.runtime.run_control.run_sources import AnySources, RunSources
+from fedbus.agents.tools.simulation.arrivals import Arrivals, InOrder, VirtualTime
 from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.cluster.connection import connect
 from fedbus.agents.tools.simulation.cluster.crew import ClusterCrew
 from fedbus.agents.tools.simulation.cluster.parcels import Parcels
 from fedbus.agents.tools.simulation.code_learner import SimulatedCodeLearner
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources
+from fedbus.agents.tools.simulation.crews import ScoringCrew
 from fedbus.agents.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
-from fedbus.agents.tools.simulation.devices import Fleet, SimulatedFleet
+from fedbus.agents.tools.simulation.dataless_users import start_population
+from fedbus.agents.tools.simulation.devices import SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet, with_files
 from fedbus.agents.tools.simulation.engine_choice import named_device, torch_device
 from fedbus.agents.tools.simulation.fit_learner import SimulatedOwners
-from fedbus.agents.tools.simulation.learner import EngineLearner, ManyUsersLearner, RunData, SimulatedLearner
-from fedbus.agents.tools.simulation.run import HeldOutEvaluations, Restart, SimulatedRun
+from fedbus.agents.tools.simulation.fleet import Fleet
+from fedbus.agents.tools.simulation.held_out_evaluations import HeldOutEvaluations
+from fedbus.agents.tools.simulation.learner import EngineLearner, RunData, SimulatedLearner
+from fedbus.agents.tools.simulation.many_users_learner import ManyUsersLearner
+from fedbus.agents.tools.simulation.run import Restart, SimulatedRun
 from fedbus.agents.tools.simulation.time_shares import TimeShares
 from fedbus.agents.tools.simulation.update_size import check_update_size
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.code_manifest import parse_manifest
-from fedbus.artifacts.manifest import TRAINABLE, load_manifest
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.data.dataset import load_dataset
-from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
 
 PHONES = "phones,dropout=0"
 """Devices of a run that needs virtual time, if none are given. They decide which updates count."""
@@ -143,8 +143,36 @@ def simulate(
         FedbusError: artifacts or data are missing or damaged, or a setting is unknown.
     """
     check_workers(options.workers)
-    device = (named_device if options.cluster else torch_device)(options.engine, options.device, options.devices)
+    # On a cluster, only the workers can open the device.
+    resolve_device = named_device if options.cluster else torch_device
+    device = resolve_device(options.engine, options.device, options.devices)
     code = copies.code if copies else _files(sources).code
+    _check_options(config, sources, options, device, code)
+    with ExitStack() as stack:
+        if code:
+            stack.callback(code.close)
+        cluster = stack.enter_context(connect(options.cluster, options.workers)) if options.cluster else None
+
+        def crew_for(data: RunData) -> ScoringCrew:
+            learner = partial(_learner, config, options.train, device, options.together)
+            if cluster is not None:
+                parcels = Parcels()
+                remote_data = parcels.data(data)
+                remote_code = parcels.code(code) if code else None
+                return ClusterCrew(cluster, partial(learner, remote_data, remote_code), parcels, device)
+            workers = options.workers or available_cores()
+            if device:
+                # Neither CUDA nor the threads of torch survive a fork.
+                workers = 1
+            return stack.enter_context(Elastic(learner(data, code), workers))
+
+        return _carry_out(run, config, sources, options, copies, crew_for)
+
+
+def _check_options(
+    config: RunConfig, sources: AnySources, options: SimulationOptions, device: str | None, code: OwnCode | None
+) -> None:
+    """Refuse choices that exclude each other, such as two ways to train the users."""
     if code and (device or options.together or options.train):
         raise SimulationRefusedError("own code replaces the engine", hint="omit together, engine, device and train")
     if config.fit and options.train:
@@ -164,23 +192,6 @@ def simulate(
             "the data of edge sites do not leave them, so they cannot take part in a simulation",
             hint="simulate with the other users, or start a live run: fedbus run start",
         )
-    with ExitStack() as stack:
-        if code:
-            stack.callback(code.close)
-        cluster = stack.enter_context(connect(options.cluster, options.workers)) if options.cluster else None
-
-        def crew_for(data: RunData) -> ScoringCrew:
-            learner = partial(_learner, config, options.train, device, options.together)
-            if cluster is None:
-                # Neither CUDA nor the threads of torch survive a fork.
-                most = 1 if device else options.workers or available_cores()
-                return stack.enter_context(Elastic(learner(data, code), most))
-            parcels = Parcels()
-            return ClusterCrew(
-                cluster, partial(learner, parcels.data(data), code and parcels.code(code)), parcels, device
-            )
-
-        return _carry_out(run, config, sources, options, copies, crew_for)
 
 
 def _learner(
@@ -209,25 +220,18 @@ def _carry_out(
     crew_for: Callable[[RunData], ScoringCrew],
 ) -> SimulatedBus:
     folder = copies.artifacts if copies else _files(sources).artifacts
-    devices = options.devices or (PHONES if _needs_time(config) else "")
+    devices = options.devices or ""
+    if not devices and _needs_time(config):
+        devices = PHONES
     arrivals = _arrivals(config, devices, options)
-    uses_engine = not (config.code_digest or config.fit)
-    simulated = Simulated(
-        devices=devices[:500] if isinstance(devices, str) else type(devices).__name__,
-        has_reports=not (options.train or config.code_digest) or not protection_of(config).has_reports,
-        has_predictions=(options.predictions and uses_engine) or bool(reason_for_predictions(config)),
-    )
-    log, objects = EventLog(arrivals.clock), copies.objects if copies else MemoryObjects()
+    simulated = _description(config, options, devices)
+    log = EventLog(arrivals.clock)
+    objects = copies.objects if copies else MemoryObjects()
     has_data = not options.own_data and options.pooled is None
     if not has_data:
         log.keeps = lambda data: not isinstance(data, UserPayload)
     bus = MemoryBus(log, objects)
-    if options.own_data:
-        started = run_to_end(_start_population(bus, run, config, _files(sources), simulated))
-    elif options.pooled is not None or (isinstance(sources, RunSources) and not sources.datasets):
-        started = run_to_end(begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated))
-    else:
-        started = run_to_end(start_and_label(bus, run, config, sources, simulated, options.labels))
+    started = run_to_end(_start(bus, run, config, sources, options, simulated))
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     manifest = parse_manifest(config.kind, objects.read(started.artifacts), config.fit)
     check_update_size(config, manifest.trainable_count)
@@ -245,6 +249,32 @@ def _carry_out(
         restarts=options.restarts,
     )
     return SimulatedBus(started, simulation.finish(), bus, crew.time_shares())
+
+
+def _description(config: RunConfig, options: SimulationOptions, devices: str | Fleet) -> Simulated:
+    """Return what the run's first event states about the simulation, so that displays expect the right metrics."""
+    uses_engine = not (config.code_digest or config.fit)
+    wants_predictions = options.predictions and uses_engine
+    # The clients of a protected run can report their accuracy, which the user's own training does not measure.
+    has_own_training = options.train or config.code_digest
+    lacks_reports = has_own_training and protection_of(config).has_reports
+    return Simulated(
+        devices=devices[:500] if isinstance(devices, str) else type(devices).__name__,
+        has_reports=not lacks_reports,
+        has_predictions=wants_predictions or bool(reason_for_predictions(config)),
+    )
+
+
+async def _start(
+    bus: MemoryBus, run: str, config: RunConfig, sources: AnySources, options: SimulationOptions, simulated: Simulated
+) -> RunStarted:
+    """Publish the start of the run, and the labels of its examples if the users' datasets have any examples."""
+    if options.own_data:
+        return await start_population(bus, run, config, _files(sources), simulated)
+    code_reads_data = isinstance(sources, RunSources) and not sources.datasets
+    if options.pooled is not None or code_reads_data:
+        return await begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated)
+    return await start_and_label(bus, run, config, sources, simulated, options.labels)
 
 
 def check_workers(workers: int | None) -> None:
@@ -278,8 +308,11 @@ def _waits_for_all(config: RunConfig) -> bool:
 def _arrivals(config: RunConfig, devices: str | Fleet, options: SimulationOptions) -> Arrivals:
     if not devices:
         return InOrder()
-    if isinstance(fleet := devices, str):
-        fleet = open_fleet(with_files(fleet, lambda name: str(options.files.get(name, name))), config.seed)
+    if isinstance(devices, str):
+        with_local_paths = with_files(devices, lambda name: str(options.files.get(name, name)))
+        fleet: Fleet = open_fleet(with_local_paths, config.seed)
+    else:
+        fleet = devices
     if isinstance(fleet, SimulatedFleet) and fleet.spec.dropout and _waits_for_all(config):
         raise SimulationRefusedError(
             f"devices drop out of {fleet.spec.dropout:.0%} of their tasks, and the rounds wait for all updates",
@@ -315,25 +348,3 @@ async def start_and_label(
         if isinstance(event.event.data, RunFinished):
             raise SimulationRefusedError(event.event.data.reason)
     return started
-
-
-async def _start_population(
-    bus: MemoryBus, run: str, config: RunConfig, sources: RunSources, simulated: Simulated
-) -> RunStarted:
-    """Publish the start of a run whose users have no examples. The held-out examples are those of ``sources``."""
-    manifest = load_manifest(sources.artifacts)
-    check_protected_start(config, manifest.trainable_count)
-    held_out = load_dataset(sources.evaluated_on)
-    nothing = await bus.objects.put(b"")
-    dataset = RunDataset(
-        classes=tuple(held_out.classes),
-        users=(UserShard(user=user_name(0, config.users), shard=nothing),),
-        held_out=await bus.objects.put(encode_examples(held_out.examples, held_out.labels), media_type=MEDIA_TYPE),
-    )
-    stored = StoredSources(
-        dataset=await put_document(bus.objects, dataset),
-        artifacts=await put_artifacts(bus, manifest, sources.artifacts),
-        base_model=manifest.files[TRAINABLE].ref,
-        partition=None,
-    )
-    return await publish_start(bus, run, config, stored, simulated)

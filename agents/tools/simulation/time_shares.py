@@ -39,12 +39,15 @@ class Stopwatch:
 
 class _TimedMethods:
     def __init__(self, engine: object, stopwatch: Stopwatch) -> None:
-        self._engine, self._stopwatch = engine, stopwatch
+        self._engine = engine
+        self._stopwatch = stopwatch
 
     def __getattr__(self, name: str) -> Any:
         member = getattr(self._engine, name)
         if callable(member):
-            member = vars(self)[name] = self._stopwatch.timed(member)
+            member = self._stopwatch.timed(member)
+            # Later calls find the attribute, and no longer come here.
+            setattr(self, name, member)
         return member
 
 
@@ -86,7 +89,8 @@ class TimeShares:
         return cls(seconds, cores, *(max(0.0, part) / available for part in parts))
 
     def __str__(self) -> str:
+        cores = "cores" if self.cores > 1 else "core"
         return (
-            f"{self.seconds:.1f} s on {self.cores} core{'s' * (self.cores > 1)}: {self.arithmetic:.0%} arithmetic, "
+            f"{self.seconds:.1f} s on {self.cores} {cores}: {self.arithmetic:.0%} arithmetic, "
             f"{self.tasks:.0%} other client work, {self.server:.0%} server, {self.idle:.0%} idle or other programs"
         )

@@ -1,4 +1,8 @@
-"""Train and evaluate for a simulated run with torch, for ``--engine torch``."""
+"""Train and evaluate for a simulated run with torch, for ``--engine torch`` or a GPU.
+
+``TorchEngine`` executes the model's ONNX training step. *Features* are the outputs of the model's frozen layers (the
+file ``prefix``). They are the same in each round, so they are cached.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,9 @@ from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.interfaces import Copies, Tensor
 from fedbus.agents.runtime.engines import EngineUnavailableError
 from fedbus.agents.runtime.feature_store import shared_features
-from fedbus.agents.tools.simulation.learner import ManyUsersLearner, RunData, Vector
+from fedbus.agents.tools.simulation.learner import MAX_ENGINE_NAME, RunData
+from fedbus.agents.tools.simulation.many_users_learner import ManyUsersLearner
+from fedbus.agents.tools.simulation.round_data import Vector
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.torch_engine.device import describe
 from fedbus.artifacts.torch_engine.engine import TorchEngine
@@ -38,7 +44,7 @@ class TorchLearner(ManyUsersLearner):
                 hint="build them again, or omit --engine and --device",
             )
         super().__init__(data)
-        self._label = describe(torch.device(device))[:64]
+        self._label = describe(torch.device(device))[:MAX_ENGINE_NAME]
         self._torch = self.arithmetic.timed_engine(TorchEngine(data.graph, data.paths_of(STEP), torch.device(device)))
 
     @property
@@ -59,7 +65,9 @@ class _OneUser:
     """An ``Engine`` for one user at a time, which personal models and evaluations need."""
 
     def __init__(self, engine: TorchEngine) -> None:
-        self._engine, self.features, self.predict = engine, engine.features, engine.predict
+        self._engine = engine
+        self.features = engine.features
+        self.predict = engine.predict
 
     def begin(self, base: Vector, learning_rate: float | None, /) -> None:
         self._engine.begin(base, learning_rate, 1)
@@ -78,7 +86,8 @@ class _Remembering(RememberedFeatures):
         super().__init__(engine, None)
         files = data.graph.files_of(STEP)
         assert data.graph.step is not None
-        self._shape, self.has_frozen_layers = data.graph.step.features, "prefix" in files
+        self._shape = data.graph.step.features
+        self.has_frozen_layers = "prefix" in files
         layers = [label, *(files[role].sha256 for role in ("prefix", "weights") if role in files)]
         self._digest = hashlib.sha256(" ".join(layers).encode()).digest()
         self._store = shared_features() if self.has_frozen_layers else None
@@ -89,12 +98,17 @@ class _Remembering(RememberedFeatures):
     def features(self, inputs: Tensor, /) -> Tensor:
         if self._store is None:
             return self._engine.features(inputs)
-        return self.recall(Copies(hashlib.sha256(np.ascontiguousarray(inputs).data).digest(), lambda: inputs))
+        key = hashlib.sha256(np.ascontiguousarray(inputs).data).digest()
+        return self.recall(Copies(key, lambda: inputs))
 
     def recall(self, copies: Copies, /) -> Tensor:
-        if self._store and (known := self._store.find(self._digest + copies.key)) is not None:
-            return np.frombuffer(known, np.float32).reshape(-1, *self._shape)
+        """Return the features of a batch from the cache. Only if it lacks them, make the batch and compute them."""
+        if not self._store:
+            return self._engine.features(copies.make())
+        key = self._digest + copies.key
+        cached = self._store.find(key)
+        if cached is not None:
+            return np.frombuffer(cached, np.float32).reshape(-1, *self._shape)
         features = self._engine.features(copies.make())
-        if self._store:
-            self._store.keep(self._digest + copies.key, features.tobytes())
+        self._store.keep(key, features.tobytes())
         return features

@@ -1,4 +1,8 @@
-"""Find out from the name of a column which property of a device it has, and in which unit."""
+"""Interpret the name of a column in a file with real devices (``--devices FILE``).
+
+``download (Mbit/s)`` is a bandwidth, ``ms_per_example`` a time for training, and ``from_h`` the start of a period in
+which the device is available. The patterns match names from which spaces and most punctuation are removed.
+"""
 
 from __future__ import annotations
 
@@ -45,16 +49,22 @@ def meaning_of(name: str) -> Meaning | None:
         return Meaning("speed")
     if match := _TIME.fullmatch(plain):
         return Meaning("time", _seconds_in(match["unit"]))
-    if (match := _PERIOD.fullmatch(plain)) and (factor := _seconds_in(match["unit"])):
-        return Meaning(_TIMES[match["end"].lower()], factor)
-    if (match := _BANDWIDTH.fullmatch(plain)) and (not match["unit"] or _RATE.fullmatch(match["unit"])):
-        return Meaning(_NETWORK[(match["way"] or "").lower()], bytes_per_second_in(match["unit"]))
+    if match := _PERIOD.fullmatch(plain):
+        factor = _seconds_in(match["unit"])
+        if factor:
+            return Meaning(_TIMES[match["end"].lower()], factor)
+    if match := _BANDWIDTH.fullmatch(plain):
+        unit = match["unit"]
+        direction = match["way"] or ""
+        if not unit or _RATE.fullmatch(unit):
+            return Meaning(_NETWORK[direction.lower()], bytes_per_second_in(unit))
     return None
 
 
 def _seconds_in(unit: str) -> float | None:
     """Return the seconds in a unit of time, or None if it is unknown."""
     unit = unit.lower()
+    # The s of "s" and "ms" is no plural.
     singular = unit.removesuffix("s") if len(unit) > 2 else unit
     return _SECONDS.get(_SPELLINGS.get(singular, singular))
 
@@ -68,8 +78,8 @@ def bytes_per_second_in(unit: str) -> float | None:
     if match is None:
         return None
     scale = {"": 1.0, "k": 1e3, "m": 1e6, "g": 1e9}[match["size"].lower()]
-    if match["what"].lower() == "b":
-        if match["what"] == "B":
-            return scale
+    if match["what"] == "b":
+        # Only "bps" always means bits.
         return scale / 8 if match["per"].lower() == "ps" else None
-    return scale / 8 if match["what"].lower().startswith("bit") else scale
+    are_bits = match["what"].lower().startswith("bit")
+    return scale / 8 if are_bits else scale

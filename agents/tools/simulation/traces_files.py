@@ -1,4 +1,4 @@
-"""Read a file with real devices: a table in any format that ``fedbus data prepare`` reads, or JSON.
+"""Read a trace, the file with real devices of ``--devices FILE``: any table that fedbus reads, or JSON.
 
 The name of a column shows which property of a device it has, and in which unit. JSON files, such as the traces of
 FedScale and FLASH, are converted to such a table first.
@@ -11,12 +11,14 @@ from array import array
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.tools.simulation.devices import DAY_S, FleetError
-from fedbus.agents.tools.simulation.traces import Periods, Trace, merged_periods
+from fedbus.agents.tools.simulation.available_periods import Periods, merged_periods
+from fedbus.agents.tools.simulation.fleet import DAY_S, FleetError
+from fedbus.agents.tools.simulation.traces import Trace
 from fedbus.agents.tools.simulation.traces_columns import Property, bytes_per_second_in, meaning_of
 from fedbus.agents.tools.simulation.traces_json import read_json_devices
 from fedbus.bus.errors import FedbusError
@@ -30,7 +32,8 @@ from fedbus.data.wording import some_of
 
 _UNITS = "download_kbit_s, download_Mbit_s or download_bytes_s"
 """Examples of names with a unit, for messages."""
-MAX_DEVICES, MAX_PERIODS = 1_000_000, 20_000_000
+MAX_DEVICES = 1_000_000
+MAX_PERIODS = 20_000_000
 """Largest numbers of devices and of their periods in a file. They take up to 0.5 GB of memory."""
 _LARGEST_NUMBER = 1e12
 """Largest number in any column, in its own unit, so that no time becomes infinite."""
@@ -81,13 +84,18 @@ def trace_of(table: Table) -> Trace:
     index, names = columns.devices()
     count = int(index.max()) + 1
     periods = columns.periods(index, count)
-    speed, time = columns.numbers("speed"), columns.numbers("time")
+    speed = columns.numbers("speed")
+    time = columns.numbers("time")
     if speed is None and time is not None:
         speed = 1 / time
     network = columns.numbers("network")
-    download, upload = columns.numbers("download"), columns.numbers("upload")
-    download, upload = network if download is None else download, network if upload is None else upload
-    if periods is None and speed is None and download is None and upload is None:
+    download = columns.numbers("download")
+    upload = columns.numbers("upload")
+    if download is None:
+        download = network
+    if upload is None:
+        upload = network
+    if all(column is None for column in (periods, speed, download, upload)):
         raise FleetError(
             f"{table.source} has no column about devices; it has {table.names}", hint=f"name its columns {_COLUMNS}"
         )
@@ -103,12 +111,19 @@ def trace_of(table: Table) -> Trace:
     )
 
 
+class _Column(NamedTuple):
+    """The name of a column, and the factor to seconds or to bytes per second, unless the name has no unit."""
+
+    name: str
+    factor: float | None
+
+
 class _Columns:
     """The columns of a table by the property that they have."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
-        self._found: dict[Property, tuple[str, float | None]] = {}
+        self._found: dict[Property, _Column] = {}
         self._ignored = []
         for name in table.columns:
             meaning = meaning_of(name)
@@ -116,15 +131,16 @@ class _Columns:
                 self._ignored.append(name)
             elif meaning.property == "name" and "name" in self._found:
                 # Some files have the model of a user's device, too.
-                used = self._found["name"][0]
-                chosen, other = (name, used) if "user" in name.lower() else (used, name)
-                self._found["name"] = chosen, None
-                self._ignored.append(other)
+                if "user" in name.lower():
+                    self._ignored.append(self._found["name"].name)
+                    self._found["name"] = _Column(name, None)
+                else:
+                    self._ignored.append(name)
             elif meaning.property in self._found:
-                raise self._error(f"has two columns for the same: {self._found[meaning.property][0]} and {name}")
+                raise self._error(f"has two columns for the same: {self._found[meaning.property].name} and {name}")
             else:
-                self._found[meaning.property] = name, meaning.factor
-        numeric = [name for kind, (name, _) in self._found.items() if kind != "name"]
+                self._found[meaning.property] = _Column(name, meaning.factor)
+        numeric = [column.name for kind, column in self._found.items() if kind != "name"]
         self._notation: Notation = find_notation(table, numeric)
 
     def notes(self) -> tuple[str, ...]:
@@ -140,8 +156,12 @@ class _Columns:
         names: Mapping[str, int] = {}
         index = np.arange(rows)
         if "name" in self._found:
-            column = self._found["name"][0]
-            texts = [text and (plain(text) or None) for text in self._table.texts(column, "")]
+            column = self._found["name"].name
+            texts = list(self._table.texts(column, ""))
+            for row, text in enumerate(texts):
+                if text:
+                    # A name that consists of spaces counts as missing.
+                    texts[row] = plain(text) or None
             found, distinct = pandas.factorize(np.array(texts, object))
             if (found < 0).any():
                 row = int(np.argmin(found))
@@ -162,7 +182,9 @@ class _Columns:
         name, factor = self._found[kind]
         content = self._numbers(name)
         if kind in ("download", "upload", "network"):
-            factor = bytes_per_second_in(content.unit.replace(" ", "")) if content.unit else factor
+            if content.unit:
+                # A unit in the cells overrides that in the column's name.
+                factor = bytes_per_second_in(content.unit.replace(" ", ""))
             if factor is None:
                 raise self._error(
                     f"does not say in which unit {name} is", hint=f"put it into the name of the column: {_UNITS}"
@@ -183,14 +205,15 @@ class _Columns:
             return None
         # A gap means that the period has no such limit.
         gaps = np.full(len(index), np.nan)
-        starts, ends = limits.get("from", gaps), limits.get("to", gaps)
-        starts, ends = np.where(np.isnan(starts), 0.0, starts), np.where(np.isnan(ends), np.inf, ends)
+        starts = limits.get("from", gaps)
+        ends = limits.get("to", gaps)
+        starts = np.where(np.isnan(starts), 0.0, starts)
+        ends = np.where(np.isnan(ends), np.inf, ends)
         backwards = np.flatnonzero(ends < starts)
         if len(backwards):
             row = int(backwards[0])
-            start, end = (
-                f"{name} is {self._table.texts(name, '')[row]}" for name, _ in map(self._found.__getitem__, _LIMITS)
-            )
+            names = [self._found[kind].name for kind in _LIMITS]
+            start, end = (f"{name} is {self._table.texts(name, '')[row]}" for name in names)
             raise self._error(f"a period ends before it starts: {start}, {end}", row)
         repeat = self.numbers("repeat")
         repeat_s = np.full(count, np.inf) if repeat is None else np.array(self.of_device(repeat, index, count))
@@ -199,10 +222,14 @@ class _Columns:
 
     def _limits(self) -> dict[Property, NDArray[np.float64]]:
         """Return starts and ends of the periods in seconds since the start of the run, with NaN for gaps."""
-        names = {kind: self._found[kind][0] for kind in _LIMITS if kind in self._found}
-        dates = {kind: content for kind, name in names.items() if (content := self._dates(name))}
+        names = {kind: self._found[kind].name for kind in _LIMITS if kind in self._found}
+        dates = {}
+        for kind, name in names.items():
+            if content := self._dates(name):
+                dates[kind] = content
         if not dates:
-            return {kind: numbers for kind in names if (numbers := self.numbers(kind, least=0)) is not None}
+            seconds = {kind: self.numbers(kind, least=0) for kind in names}
+            return {kind: column for kind, column in seconds.items() if column is not None}
         for kind, name in names.items():
             if kind not in dates and self._numbers(name).filled:
                 raise self._error(f"has numbers in {name}, but dates in {names[next(iter(dates))]}", hint=_ONE_KIND)
@@ -214,10 +241,10 @@ class _Columns:
     def of_device(self, values: NDArray[np.float64], index: NDArray[np.int64], count: int) -> array[float]:
         """Return the value of each device. Its rows must agree; some may have gaps."""
         result = np.full(count, np.nan)
-        known = ~np.isnan(values)
+        is_filled = ~np.isnan(values)
         # The first row of a device counts, so it is written last.
-        result[index[known][::-1]] = values[known][::-1]
-        differs = np.flatnonzero(known & (result[index] != values))
+        result[index[is_filled][::-1]] = values[is_filled][::-1]
+        differs = np.flatnonzero(is_filled & (result[index] != values))
         if len(differs):
             row = int(differs[0])
             raise self._error("a device has another speed than in an earlier row", row, hint="give it one value")
@@ -229,7 +256,8 @@ class _Columns:
     def _dates(self, name: str) -> Content | None:
         """Return a column of dates, or None if most of its cells are something else, or it is empty."""
         dates = read_as("date", self._table.cells(name), self._notation)
-        return self._checked(name, dates) if dates.filled and dates.filled >= dates.unreadable else None
+        are_dates = dates.filled and dates.filled >= dates.unreadable
+        return self._checked(name, dates) if are_dates else None
 
     def _checked(self, name: str, content: Content) -> Content:
         if content.unreadable:
@@ -259,23 +287,28 @@ def _seconds_since_start(columns: Sequence[Content]) -> list[NDArray[np.float64]
     days = [np.asarray(column.numbers, np.float64) for column in columns]
     earliest = min((float(np.nanmin(column)) for column in days if not np.isnan(column).all()), default=0.0)
     offset = _offset_at(earliest, columns) / timedelta(days=1)
-    midnight = np.floor(np.round((earliest + offset) * DAY_S, _DIGITS) / DAY_S) - offset
+    local_s = np.round((earliest + offset) * DAY_S, _DIGITS)
+    midnight = np.floor(local_s / DAY_S) - offset
     return [np.round((column - midnight) * DAY_S, _DIGITS) for column in days]
 
 
 def _offset_at(day: float, columns: Sequence[Content]) -> timedelta:
     """Return the offset from UTC that a date of the columns has. Dates without a time zone count as UTC."""
-    offset, kinds = timedelta(), set[bool]()
+    offset = timedelta()
+    has_zone = set[bool]()
     for column in columns:
         if column.cells is None:
-            kinds |= {False} if column.filled else set()
+            # These dates were no texts, so they name no zone.
+            if column.filled:
+                has_zone.add(False)
             continue
         zones = [_ZONE.search(str(value)) for value in column.cells.values]
-        kinds |= {zone is not None for zone in zones}
-        for row in np.flatnonzero(column.numbers == day)[:1].tolist():
-            zone = zones[column.cells.codes[row]]
+        has_zone |= {zone is not None for zone in zones}
+        rows = np.flatnonzero(column.numbers == day)
+        if len(rows):
+            zone = zones[column.cells.codes[rows[0]]]
             if zone and zone["offset"]:
                 offset = datetime.strptime(zone["offset"], "%z").utcoffset() or offset
-    if len(kinds) > 1:
+    if len(has_zone) > 1:
         raise _MixedTimesError("dates with a time zone and dates without one")
     return offset

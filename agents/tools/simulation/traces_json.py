@@ -1,4 +1,4 @@
-"""Convert a JSON file with real devices, such as a trace of FedScale or FLASH, to a table."""
+"""Convert a JSON file with real devices, such as a trace of FedScale or FLASH, to a table for ``traces_files.py``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.tools.simulation.devices import DAY_S, FleetError
+from fedbus.agents.tools.simulation.fleet import DAY_S, FleetError
 from fedbus.agents.tools.simulation.traces_columns import meaning_of
 from fedbus.data.encodings import read_text
 from fedbus.data.formats.table_files import MAX_BYTES
@@ -20,7 +20,9 @@ _DEVICE_FIELDS = frozenset({"computation", "communication", "active", "down_u", 
 """Fields that JSON files with devices have, and plain tables do not."""
 _FORWARD_AND_BACKWARD = 3
 """FedScale's traces have the time to predict. It assumes that training takes three times as long."""
-_CHARGING, _WIFI, _LOCKED = "charging", "wifi", "locked"
+_CHARGING = "charging"
+_WIFI = "wifi"
+_LOCKED = "locked"
 _CHANGES = {
     "battery_charged_on": (_CHARGING, True),
     "battery_charged_off": (_CHARGING, False),
@@ -31,6 +33,7 @@ _CHANGES = {
 }
 """Events in FLASH's traces that decide whether a phone may train: it must be locked, charging and in a WiFi."""
 _Period = tuple[float, float]
+_BOM_AND_SPACES = b"\xef\xbb\xbf\xff\xfe \r\n\t"
 
 
 def read_json_devices(path: Path) -> Table | None:
@@ -48,11 +51,7 @@ def read_json_devices(path: Path) -> Table | None:
     Raises:
         FleetError: a device has malformed periods.
     """
-    if not path.is_file() or path.stat().st_size > MAX_BYTES:
-        return None
-    with path.open("rb") as stream:
-        start = stream.read(64)
-    if not start.replace(b"\0", b"").lstrip(b"\xef\xbb\xbf\xff\xfe \r\n\t").startswith((b"{", b"[")):
+    if not _may_be_json(path):
         return None
     try:
         content = json.loads(read_text(path))
@@ -74,6 +73,16 @@ def read_json_devices(path: Path) -> Table | None:
     return Table(str(path), {name: as_column([row.get(name) for row in rows]) for name in names})
 
 
+def _may_be_json(path: Path) -> bool:
+    """Return whether a file is not too large, and begins like an object or a list, also in UTF-16."""
+    if not path.is_file() or path.stat().st_size > MAX_BYTES:
+        return False
+    with path.open("rb") as stream:
+        start = stream.read(64)
+    characters = start.replace(b"\0", b"").lstrip(_BOM_AND_SPACES)
+    return characters.startswith((b"{", b"["))
+
+
 def _rows(path: Path, number: int, name: str | None, record: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield the rows of one device."""
     device: dict[str, Any] = {} if name is None else {"device": name}
@@ -85,8 +94,10 @@ def _rows(path: Path, number: int, name: str | None, record: Mapping[str, Any]) 
                     device["ms_per_example"] = _FORWARD_AND_BACKWARD * value
                 case "communication":
                     device["network_kbit_s"] = value
-                case "down_u" | "up_u":
-                    device["download_bytes_s" if field == "down_u" else "upload_bytes_s"] = 1024 * value
+                case "down_u":
+                    device["download_bytes_s"] = 1024 * value
+                case "up_u":
+                    device["upload_bytes_s"] = 1024 * value
                 case "periods":
                     periods = [(float(start), float(end)) for start, end in value]
                 case "active" if isinstance(value, list):
@@ -98,16 +109,24 @@ def _rows(path: Path, number: int, name: str | None, record: Mapping[str, Any]) 
                     periods, device["repeat_s"] = _periods_of_phone(value)
                 case "inactive" | "finish_time" if "active" in record:
                     pass
-                case _ if name is None or getattr(meaning_of(field), "property", "") != "name":
+                case _ if name is None:
                     device[field] = value
+                case _:
+                    # The device's key in the file replaces a name among its fields.
+                    meaning = meaning_of(field)
+                    if meaning is None or meaning.property != "name":
+                        device[field] = value
     except (KeyError, TypeError, ValueError) as error:
         raise FleetError(
             f"{path}, device {name or number}: its field {field} is malformed: {error}", hint="correct the file"
         ) from None
     if periods is None:
         yield device
-    # A device that is never available has an empty period.
-    for start, end in [(0.0, 0.0)] if periods is not None and not periods else periods or ():
+        return
+    if not periods:
+        # A device that is never available has an empty period.
+        periods = [(0.0, 0.0)]
+    for start, end in periods:
         yield {**device, "from_s": start, "to_s": end}
 
 
@@ -131,10 +150,12 @@ def _periods_of_phone(messages: str) -> tuple[list[_Period], float]:
             moment = datetime.fromisoformat(time.strip())
         except ValueError:
             continue
-        midnight = midnight or moment.replace(hour=0, minute=0, second=0)
+        if midnight is None:
+            midnight = moment.replace(hour=0, minute=0, second=0)
         now = max(now, (moment - midnight) / timedelta(seconds=1))
-        if known := _CHANGES.get(change.strip().lower()):
-            state[known[0]] = known[1]
+        if effect := _CHANGES.get(change.strip().lower()):
+            condition, holds = effect
+            state[condition] = holds
         may_train = all(state.values())
         if may_train and since is None:
             since = now
@@ -142,7 +163,8 @@ def _periods_of_phone(messages: str) -> tuple[list[_Period], float]:
             periods.append((since, now))
             since = None
     if lines and midnight is None:
-        raise ValueError(f"{lines[0][0][:40]!r} is not a time")
+        first_time, _, _ = lines[0]
+        raise ValueError(f"{first_time[:40]!r} is not a time")
     if since is not None:
         periods.append((since, now))
     return periods, max(1, math.ceil(now / DAY_S)) * DAY_S

@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import logging
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from http import HTTPStatus
@@ -38,7 +37,6 @@ from fedbus.bus.interface import JSON_TYPE
 
 Check = Callable[[], None]
 """Raises PausedError if a message must not leave any more."""
-log = logging.getLogger(__name__)
 
 
 class SiteGateway(GatewayConnection):
@@ -88,7 +86,7 @@ class SiteGateway(GatewayConnection):
         try:
             await self._deliver(path, text.encode(), check)
         except RequestRefusedError as error:
-            # The gateway has already recorded an answer in the site's place, or no longer needs one.
+            # The gateway has already recorded the site as absent, or the run is over.
             if error.status in (HTTPStatus.CONFLICT, HTTPStatus.GONE):
                 return
             if error.status != HTTPStatus.BAD_REQUEST:

@@ -24,8 +24,9 @@ from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.blocking import run_to_end
-from fedbus.agents.tools.simulation.learner import RoundEnd, RoundInputs, TrainedUpdate, checked_update
-from fedbus.agents.tools.simulation.run import KeptModels, SimulatedRun
+from fedbus.agents.tools.simulation.kept_objects import KeptModels
+from fedbus.agents.tools.simulation.round_data import RoundEnd, RoundInputs, TrainedUpdate, checked_update
+from fedbus.agents.tools.simulation.run import SimulatedRun
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.agents.tools.sites.budget import Budget

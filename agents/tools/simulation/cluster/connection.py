@@ -1,7 +1,10 @@
 """Send jobs to the workers of a Dask cluster, and send them again if a worker is lost.
 
-Each job names a free worker. Left to itself, Dask would queue jobs where their data are, would give a GPU as many as
-its worker has threads, and would use workers with other software.
+A job is a pickled function: a whole run of a sweep, or some users of one round. Its files travel ahead of it as
+*parcels* (``parcels.py``), and ``worker.py`` runs it. A *place* is a worker's capacity for one job at a time.
+
+This module chooses the worker of each job. Left to itself, Dask would queue jobs where their data are, would give a GPU
+as many as its worker has threads, and would use workers with other software.
 """
 
 from __future__ import annotations
@@ -36,24 +39,29 @@ T = TypeVar("T")
 log = logging.getLogger(__name__)
 TRIES = 3
 """Most starts of a job whose worker or process dies. A job's own error ends it, unless ``_LACK`` matches."""
-CONNECT_S, ANSWER_S, LOOK_S = 10.0, 60.0, 0.5
-"""Seconds to reach the scheduler, for a short answer of it or of a worker, and between two looks for new workers."""
+CONNECT_S = 10.0
+"""Seconds to reach the scheduler."""
+ANSWER_S = 60.0
+"""Seconds for a short answer of the scheduler or of a worker."""
+LOOK_S = 0.5
+"""Seconds between two checks for new and lost workers."""
 KEPT_PIECES = 6
 """Pieces that stay in the memory of the cluster. A run has about so many parcels: data, model, code and labels."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
+"""Software that a worker must have in the same version. Other differences cause only a warning."""
 _LACK = re.compile(r"\b(ModuleNotFound|Import|FileNotFound)Error\b.*")
 """Matches errors that another worker may not have. They come quickly, so one worker would fail most of a sweep."""
 
 
 @dataclass
 class _Worker:
-    """A Dask worker with the number of jobs that it can take and has, and the digests of its files."""
+    """A Dask worker. ``places`` is 0 if it cannot be used, and ``parcels`` has the digests of those on its disk."""
 
     address: str
     name: str
     places: int = 0
     has_gpu: bool = False
-    has: set[str] = field(default_factory=set)
+    parcels: set[str] = field(default_factory=set)
     jobs: set[asyncio.Task[bytes | str]] = field(default_factory=set)
     receiving: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -72,7 +80,8 @@ def connect(cluster: Any, most: int | None) -> Iterator[Cluster]:
     with contextlib.ExitStack() as stack:
         stack.enter_context(warnings.catch_warnings())
         warnings.filterwarnings("ignore", "Sending large graph|Mismatched versions")
-        if not isinstance(client := cluster, distributed.Client):
+        client = cluster
+        if not isinstance(cluster, distributed.Client):
             try:
                 if isinstance(cluster, str):
                     run_to_end(_greet(distributed, cluster))
@@ -90,7 +99,8 @@ async def _greet(distributed: Any, address: str) -> None:
     security = distributed.Security().get_connection_args("client")
     try:
         async with asyncio.timeout(CONNECT_S):
-            (await distributed.comm.connect(address, timeout=CONNECT_S, **security)).abort()
+            connection = await distributed.comm.connect(address, timeout=CONNECT_S, **security)
+            connection.abort()
     except (TimeoutError, MemoryError):
         # Dask takes the first bytes of another protocol for the size of a message.
         raise OSError("no scheduler answers there") from None
@@ -121,15 +131,19 @@ class Cluster:
     """The workers of a cluster. Its coroutines run in the thread of Dask's client."""
 
     def __init__(self, client: Any, most: int | None) -> None:
-        self._client, self._most, self._name = client, most, uuid4().hex
+        self._client = client
+        self._most = most
+        self._name = uuid4().hex
         self._workers: dict[str, _Worker] = {}
         self._watchers: dict[str, Callable[[Any], object]] = {}
+        """The function that gets the progress of each running job, by its key in Dask."""
         self._sent = WeakValueDictionary[tuple[str, int], Any]()
         """The pieces of parcels that Dask holds for a transfer. Further workers copy them from each other."""
         self._last_pieces = deque[Any](maxlen=KEPT_PIECES)
-        self._changed, self._sending = asyncio.Condition(), asyncio.Lock()
+        self._changed = asyncio.Condition()
+        self._sending = asyncio.Lock()
         self._unfinished: set[Future[Any]] = set()
-        self._said: set[str] = set()
+        self._warnings: set[str] = set()
         self._lacking: set[str] | None = set()
         """The addresses of workers that lack a package or file. It is None once all have, so the code is at fault."""
         self._failure: ClusterError | None = None
@@ -154,7 +168,7 @@ class Cluster:
     @property
     def places(self) -> int:
         """How many jobs can run at a time. It is at least 1, so that a job waits for the first worker."""
-        places = max(1, sum(worker.places for worker in self._fit(needs_gpu=False)))
+        places = max(1, sum(worker.places for worker in self._usable(needs_gpu=False)))
         return min(places, self._most or places)
 
     def submit(
@@ -167,26 +181,28 @@ class Cluster:
         return self._begin(self._repeat(job, parcels, str(device).startswith("cuda"), watch))
 
     def _begin(self, work: Coroutine[Any, Any, T]) -> Future[T]:
-        self._unfinished.add(future := asyncio.run_coroutine_threadsafe(work, self._client.loop.asyncio_loop))
+        future = asyncio.run_coroutine_threadsafe(work, self._client.loop.asyncio_loop)
+        self._unfinished.add(future)
         future.add_done_callback(self._unfinished.discard)
         return future
 
     def _report(self, event: tuple[float, tuple[str, Any]]) -> None:
-        key, step = event[1]
+        _, (key, step) = event
         if watch := self._watchers.get(key):
             watch(step)
 
-    def _say_once(self, line: str) -> None:
-        if line not in self._said:
-            self._said.add(line)
+    def _warn_once(self, line: str) -> None:
+        if line not in self._warnings:
+            self._warnings.add(line)
             log.warning("%s", line)
 
     async def _follow(self) -> None:
+        """Keep the list of workers up to date, and wake the jobs that wait for a place."""
         while self._failure is None:
             await asyncio.sleep(LOOK_S)
             try:
                 for problem in await self._look():
-                    self._say_once(f"{problem}, so it gets no work")
+                    self._warn_once(f"{problem}, so it gets no work")
             except ClusterError as error:
                 self._failure = error
                 self._keep_only({})
@@ -194,6 +210,7 @@ class Cluster:
                 self._changed.notify_all()
 
     def _keep_only(self, present: dict[str, int]) -> None:
+        """Forget the workers whose addresses are not present, and cancel their jobs so that these are repeated."""
         for address in self._workers.keys() - present:
             for job in self._workers.pop(address).jobs:
                 job.cancel()
@@ -206,82 +223,121 @@ class Cluster:
             hint = "start it and its workers, and run the command again; a sweep keeps its finished runs"
             raise ClusterError("the scheduler does not answer", hint=hint) from None
         self._keep_only(threads)
-        problems = await asyncio.gather(*(self._admit(it, threads[it]) for it in threads if it not in self._workers))
+        new_addresses = [address for address in threads if address not in self._workers]
+        problems = await asyncio.gather(*(self._admit(address, threads[address]) for address in new_addresses))
         return [*filter(None, problems)]
 
     async def _admit(self, address: str, threads: int) -> str:
+        """Add a new worker to the list. Return why it cannot be used, or an empty text."""
         try:
-            about = (await asyncio.wait_for(self._client.run(remote.describe, workers=[address]), ANSWER_S))[address]
+            answers = await asyncio.wait_for(self._client.run(remote.describe, workers=[address]), ANSWER_S)
+            about = answers[address]
         except OSError:
             # It may be about to leave. Otherwise, the next look asks it again.
-            self._say_once(f"worker {address} does not answer the scheduler")
+            self._warn_once(f"worker {address} does not answer the scheduler")
             return ""
         except Exception as error:
             self._workers[address] = _Worker(address, address)
             return f"worker {address} has no fedbus, or another version ({error})"
-        given = about.get("name", address)
-        worker = self._workers[address] = _Worker(address, address if given == address else f"{address} ({given})")
-        for name, own in remote.software().items():
-            theirs = about["software"].get(name, "missing" if name in _REQUIRED else own)
-            difference = f"has {name} {theirs}, and this machine has {name} {own}"
-            if theirs != own and name in _REQUIRED:
-                return f"worker {worker.name} {difference}"
-            if theirs != own:
-                self._say_once(f"a worker {difference}, so the last digits of results can differ")
-        worker.has_gpu, worker.has = about["has_gpu"], {*about["has"]}
+        dask_name = about.get("name", address)
+        worker = _Worker(address, address if dask_name == address else f"{address} ({dask_name})")
+        self._workers[address] = worker
+        if difference := self._compare_software(about["software"]):
+            return f"worker {worker.name} {difference}"
+        worker.has_gpu = about["has_gpu"]
+        worker.parcels = set(about["has"])
         worker.places = 1 if worker.has_gpu else threads
         return ""
 
-    def _fit(self, needs_gpu: bool) -> list[_Worker]:
+    def _compare_software(self, versions: dict[str, str]) -> str:
+        """Return the first difference to this machine that rules a worker out, or an empty text. Warn of others."""
+        for name, ours in remote.software().items():
+            is_required = name in _REQUIRED
+            theirs = versions.get(name, "missing" if is_required else ours)
+            if theirs == ours:
+                continue
+            difference = f"has {name} {theirs}, and this machine has {name} {ours}"
+            if is_required:
+                return difference
+            self._warn_once(f"a worker {difference}, so the last digits of results can differ")
+        return ""
+
+    def _usable(self, needs_gpu: bool) -> list[_Worker]:
         """Return the workers that can take a job. Skip those that lack a package or file, unless no other remains."""
-        fit = [it for it in [*self._workers.values()] if it.places and it.has_gpu >= needs_gpu]
-        return [it for it in fit if it.address not in (self._lacking or ())] or fit
+        # The list is a copy, because `places` calls this from another thread.
+        usable = [worker for worker in list(self._workers.values()) if worker.places]
+        if needs_gpu:
+            usable = [worker for worker in usable if worker.has_gpu]
+        lacking = self._lacking or set()
+        complete = [worker for worker in usable if worker.address not in lacking]
+        return complete or usable
 
     def _leave_to_others(self, worker: _Worker, error: FedbusError, needs_gpu: bool) -> bool:
         """Exclude a worker that reports a missing package or file. Return whether another can retry the job."""
-        if self._lacking is None or not (lack := _LACK.search(error.message)):
+        lack = _LACK.search(error.message)
+        if self._lacking is None or not lack:
             return False
         self._lacking.add(worker.address)
-        if self._lacking.issuperset(it.address for it in self._fit(needs_gpu)):
+        if self._lacking.issuperset(other.address for other in self._usable(needs_gpu)):
             self._lacking = None
             return False
-        self._say_once(f"other workers take the work of {worker.name}, which reports {lack[0]}")
+        self._warn_once(f"other workers take the work of {worker.name}, which reports {lack[0]}")
         return True
 
     def _free_worker(self, needs_gpu: bool) -> _Worker | None:
+        """Return the least busy worker with a free place, or None if the job has to wait."""
         if self._failure:
             raise self._failure
-        if not (fit := self._fit(needs_gpu)):
-            self._say_once(f"waiting for a worker{' with a GPU' * needs_gpu} to join the cluster")
-        if sum(len(it.jobs) for it in self._workers.values()) >= self.places:
+        usable = self._usable(needs_gpu)
+        if not usable:
+            wanted = "a worker with a GPU" if needs_gpu else "a worker"
+            self._warn_once(f"waiting for {wanted} to join the cluster")
+        running = sum(len(worker.jobs) for worker in self._workers.values())
+        if running >= self.places:
             return None
-        return min((it for it in fit if len(it.jobs) < it.places), key=lambda it: len(it.jobs), default=None)
+        free = [worker for worker in usable if len(worker.jobs) < worker.places]
+        return min(free, key=lambda worker: len(worker.jobs), default=None)
+
+    async def _on_free_worker(
+        self, job: bytes, parcels: Parcels, needs_gpu: bool, watch: Callable[[Any], object]
+    ) -> tuple[_Worker, bytes | str]:
+        """Wait for a place, and try a job there once. Return the worker, and the result of ``_attempt``."""
+        async with self._changed:
+            worker = await self._changed.wait_for(lambda: self._free_worker(needs_gpu))
+            assert worker is not None
+            attempt = asyncio.create_task(self._attempt(worker, job, parcels, watch))
+            worker.jobs.add(attempt)
+        try:
+            await asyncio.wait([attempt])
+        finally:
+            attempt.cancel()
+            worker.jobs.remove(attempt)
+        async with self._changed:
+            self._changed.notify_all()
+        if attempt.cancelled():
+            return worker, "the worker was lost"
+        return worker, attempt.result()
 
     async def _repeat(self, job: bytes, parcels: Parcels, needs_gpu: bool, watch: Callable[[Any], object]) -> Any:
+        """Return the result of a job, after up to ``TRIES`` attempts."""
         left = TRIES
         while left:
-            async with self._changed:
-                while (worker := self._free_worker(needs_gpu)) is None:
-                    await self._changed.wait()
-                worker.jobs.add(attempt := asyncio.create_task(self._attempt(worker, job, parcels, watch)))
-            try:
-                await asyncio.wait([attempt])
-            finally:
-                attempt.cancel()
-                worker.jobs.remove(attempt)
-            async with self._changed:
-                self._changed.notify_all()
-            if isinstance(answer := "the worker was lost" if attempt.cancelled() else attempt.result(), bytes):
-                if not isinstance(result := pickle.loads(answer), FedbusError):
+            worker, answer = await self._on_free_worker(job, parcels, needs_gpu, watch)
+            if isinstance(answer, bytes):
+                result = pickle.loads(answer)
+                if not isinstance(result, FedbusError):
                     return result
                 if self._leave_to_others(worker, result, needs_gpu):
                     continue
                 raise _with_worker(result, worker.name)
-            worker.has.clear()
+            # The worker may have lost its files too.
+            worker.parcels.clear()
             left -= 1
             if left and not self._failure:
-                self._say_once(f"{worker.name}: {answer}, so its work is repeated")
-        raise self._failure or WorkerFailedError(
+                self._warn_once(f"{worker.name}: {answer}, so its work is repeated")
+        if self._failure:
+            raise self._failure
+        raise WorkerFailedError(
             f"{TRIES} attempts failed, the last because {answer!s}",
             hint="read the log of the workers; if they lack memory, raise their --memory-limit, or give them fewer "
             "threads",
@@ -290,6 +346,7 @@ class Cluster:
     async def _attempt(
         self, worker: _Worker, job: bytes, parcels: Parcels, watch: Callable[[Any], object]
     ) -> bytes | str:
+        """Send a job and its parcels. Return its pickled result or error, or a text on why there is neither."""
         key = f"fedbus-{uuid4().hex}"
         self._watchers[key] = watch
         try:
@@ -326,7 +383,7 @@ class Cluster:
     async def _deliver(self, parcels: Parcels, digest: str, worker: _Worker) -> None:
         """Send a parcel piece by piece, unless the worker has it. So no process holds all of it in memory."""
         async with worker.receiving:
-            if digest in worker.has:
+            if digest in worker.parcels:
                 return
             transfer = uuid4().hex
             pieces = await asyncio.to_thread(parcels.pieces, digest)
@@ -336,13 +393,15 @@ class Cluster:
                 sent = await self._send((digest, index), pack, worker)
                 key = f"piece-{transfer}-{index}"
                 await self._call(worker, "store_piece", digest, transfer, sent, is_last, key=key)
-            worker.has.add(digest)
+            worker.parcels.add(digest)
             # Workers that begin later still copy the last piece from this one. Most parcels have no other.
             self._last_pieces.append(sent)
 
     async def _send(self, name: tuple[str, int], pack: Callable[[], bytes], worker: _Worker) -> Any:
+        """Return Dask's future of a piece. Upload the piece only if the cluster does not hold it already."""
         async with self._sending:
-            if (sent := self._sent.get(name)) is None or sent.status != "finished":
+            sent = self._sent.get(name)
+            if sent is None or sent.status != "finished":
                 packed = await asyncio.to_thread(pack)
                 (sent,) = await self._client.scatter([packed], workers=[worker.address], hash=False)
                 self._sent[name] = sent

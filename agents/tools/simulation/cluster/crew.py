@@ -1,4 +1,8 @@
-"""Spread the users and the evaluations of one simulation over a cluster."""
+"""Spread the training and the evaluations of one simulation over a Dask cluster.
+
+Each job trains some users of a round, or evaluates one model. The learner, which holds data and model, travels to each
+worker once, as a file. A *place* is a worker's capacity for one job at a time.
+"""
 
 from __future__ import annotations
 
@@ -19,20 +23,18 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.simulation.cluster.connection import Cluster
 from fedbus.agents.tools.simulation.cluster.parcels import Parcels, pickled
-from fedbus.agents.tools.simulation.learner import (
-    RoundEnd,
-    RoundInputs,
-    Scores,
-    SimulatedLearner,
-    TrainedUpdate,
-    Vector,
-)
+from fedbus.agents.tools.simulation.learner import SimulatedLearner
 from fedbus.agents.tools.simulation.partial_sums import train_and_sum
+from fedbus.agents.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
-from fedbus.agents.tools.simulation.workers import JOB_BYTES, shrinking_parts
+from fedbus.agents.tools.simulation.worker_pool import JOB_BYTES, shrinking_parts
 
-SHORTEST_S, MOST_USERS = 0.5, 2_000
-"""Least work in a job, which pays for its way, and its most users, which bounds what a lost worker costs."""
+SHORTEST_S = 0.5
+"""Fewest seconds of work in a job, so that sending it is worth the time."""
+MOST_USERS = 2_000
+"""Most users in a job, which limits the work that is lost with a worker."""
+_RESULT_BYTES = 4 * JOB_BYTES
+"""Most bytes of single updates in the result of a job."""
 MODEL_BYTES_S = 4e6
 """Bytes of the model for which a job gets a further second of work. It takes the model there, and the sum back."""
 AHEAD = 4
@@ -49,31 +51,47 @@ class ClusterCrew:
     def __init__(
         self, cluster: Cluster, opened: Callable[[], SimulatedLearner], parcels: Parcels, device: str | None
     ) -> None:
-        self._cluster, self._parcels, self._device = cluster, parcels, device
+        self._cluster = cluster
+        self._parcels = parcels
+        self._device = device
         self._learner = parcels.add({"learner": pickled(opened, "the training function")}) / "learner"
-        self.engine, self._at_once, self._user_s = "", 0, SHORTEST_S
+        self.engine = ""
+        self._users_per_call = 0
+        """How many users the engine trains in one call. A worker reports this and ``engine`` in the first round."""
+        self._user_s = SHORTEST_S
+        """The CPU seconds for one user in the latest job."""
         self._evaluations = deque[Future[Any]]()
-        self._spent, self._began_at, self._cpu_before_s = list[CpuSeconds](), time.monotonic(), time.process_time()
+        self._spent = list[CpuSeconds]()
+        self._began_at = time.monotonic()
+        self._cpu_before_s = time.process_time()
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Yield the updates of the tasks in their order."""
-        if not self._at_once:
-            self.engine, self._at_once = self._result(self._submit(partial(_about, spec=shared.spec)))
-        size, places = self._at_once, self._cluster.places
-        most = (MOST_USERS if shared.summing else min(MOST_USERS, 4 * JOB_BYTES // shared.base.nbytes)) // size or 1
-        fewest = min(most, math.ceil((SHORTEST_S + shared.base.nbytes / MODEL_BYTES_S) / self._user_s / size))
-        # A job has whole calls of the engine, so the number of workers changes no rounding.
-        calls = shrinking_parts(math.ceil(len(tasks) / size), places, fewest, most)
-        parts = (tasks[size * part.start : size * part.stop] for part in calls)
-        jobs = (partial(train_and_sum, tasks=it, shared=replace(shared, states=shared.states_of(it))) for it in parts)
+        if not self._users_per_call:
+            self.engine, self._users_per_call = self._result(self._submit(partial(_about, spec=shared.spec)))
+        jobs = (_training_job(part, shared) for part in self._parts(tasks, shared))
         begun = deque[Future[Any]]()
         while True:
-            begun += map(self._submit, islice(jobs, max(0, AHEAD * self._cluster.places - len(begun))))
+            room = max(0, AHEAD * self._cluster.places - len(begun))
+            begun += map(self._submit, islice(jobs, room))
             if not begun:
                 return
             updates = self._result(begun.popleft())
             self._user_s = max(1e-6, self._spent[-1].jobs / len(updates))
             yield from updates
+
+    def _parts(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[Sequence[TaskAssigned]]:
+        """Divide a round into jobs. Each has whole calls of the engine, so the workers' number changes no rounding."""
+        per_call = self._users_per_call
+        most_users = MOST_USERS
+        if not shared.summing:
+            most_users = min(MOST_USERS, _RESULT_BYTES // shared.base.nbytes)
+        most_calls = max(1, most_users // per_call)
+        shortest_s = SHORTEST_S + shared.base.nbytes / MODEL_BYTES_S
+        fewest_calls = min(most_calls, math.ceil(shortest_s / self._user_s / per_call))
+        all_calls = math.ceil(len(tasks) / per_call)
+        for calls in shrinking_parts(all_calls, self._cluster.places, fewest_calls, most_calls):
+            yield tasks[per_call * calls.start : per_call * calls.stop]
 
     def evaluate(self, model: Vector, end: RoundEnd) -> None:
         """Begin to evaluate a model."""
@@ -86,8 +104,8 @@ class ClusterCrew:
 
     def time_shares(self) -> TimeShares:
         """Return what the cores of the workers and of this process have done so far."""
-        own = CpuSeconds(total=time.process_time() - self._cpu_before_s)
-        return TimeShares.of(time.monotonic() - self._began_at, self._cluster.places, [own, *self._spent])
+        this_process = CpuSeconds(total=time.process_time() - self._cpu_before_s)
+        return TimeShares.of(time.monotonic() - self._began_at, self._cluster.places, [this_process, *self._spent])
 
     def _submit(self, work: Callable[[SimulatedLearner], object]) -> Future[Any]:
         job = pickle.dumps(partial(_work, self._learner, work), pickle.HIGHEST_PROTOCOL)
@@ -99,9 +117,18 @@ class ClusterCrew:
         return result
 
 
+def _training_job(tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Callable[[SimulatedLearner], object]:
+    with_their_states = replace(shared, states=shared.states_of(tasks))
+    return partial(train_and_sum, tasks=tasks, shared=with_their_states)
+
+
+# The functions below run on a worker.
+
+
 @cache
 def _open(path: Path) -> SimulatedLearner:
-    learner: SimulatedLearner = pickle.loads(path.read_bytes())()
+    open_learner = pickle.loads(path.read_bytes())
+    learner: SimulatedLearner = open_learner()
     return learner
 
 
@@ -111,6 +138,8 @@ def _about(learner: SimulatedLearner, spec: TaskSpec) -> tuple[str, int]:
 
 def _work(path: Path, work: Callable[[SimulatedLearner], object], report: object) -> tuple[object, CpuSeconds]:
     learner = _open(path)
-    learner.arithmetic.seconds, learner.child_seconds, began = 0.0, 0.0, time.process_time()
-    result, seconds = work(learner), time.process_time() - began
+    learner.reset_cpu_seconds()
+    began = time.process_time()
+    result = work(learner)
+    seconds = time.process_time() - began
     return result, learner.cpu_seconds(seconds, seconds)

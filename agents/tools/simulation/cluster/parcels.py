@@ -1,4 +1,8 @@
-"""Name the files that a job needs by their digest, so that they travel once to each worker."""
+"""Pack what a job needs on a worker of a cluster, which shares no files with this machine.
+
+A parcel is a folder of files, such as a dataset or a model. It is named by its digest, so it travels only once to each
+worker, in pieces. Jobs run in the folder that contains the parcels, so the digest is also the parcel's path there.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from typing import NamedTuple
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.simulation.learner import RunData
-from fedbus.agents.tools.simulation.processes import copy_of
+from fedbus.agents.tools.simulation.pickling import copy_of
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import cached_sha256_of, files_below
@@ -23,7 +27,7 @@ MAX_BYTES = 16 * 10**9
 PIECE_BYTES = 16 << 20
 """Bytes that travel at a time. Dask holds several copies of them, and kills a worker that exceeds its memory."""
 _FILE_BYTES = 256
-"""What a file's name counts in a piece, so that a piece of tiny files is limited too."""
+"""Bytes that each file adds to a piece for its name, so that a piece of tiny files is limited too."""
 _HIDDEN_DATA = frozenset({".zarray", ".zattrs", ".zgroup", ".zmetadata"})
 """The hidden files of Zarr, without which its arrays cannot be read."""
 Files = Mapping[str, Path | bytes]
@@ -57,7 +61,8 @@ class Parcels(dict[str, Files]):
                 f"data or model have {size / 1e9:,.1f} GB, and at most {MAX_BYTES // 10**9} GB travel to a worker",
                 hint="keep large data on the workers, and let own code read them there",
             )
-        self[digest := _digest_of(files)] = files
+        digest = _digest_of(files)
+        self[digest] = files
         return Path(digest)
 
     def file(self, path: Path) -> Path:
@@ -76,7 +81,7 @@ class Parcels(dict[str, Files]):
         return replace(
             code,
             source=replace(code.source, folder=self.add(code.source.files)),
-            initial=code.initial and self.file(code.initial),
+            initial=self.file(code.initial) if code.initial else None,
             data={user: data[path.parent] / path.name for user, path in code.data.items()},
         )
 
@@ -86,12 +91,14 @@ class Parcels(dict[str, Files]):
             users, held_out = (self.add(_data_in(folder)) for folder in sources.datasets)
             sources = replace(sources, users=users, held_out=held_out)
         artifacts = self.model(sources.artifacts, load_manifest(sources.artifacts, verify=False))
-        return replace(sources, artifacts=artifacts, code=sources.code and self.code(sources.code))
+        code = self.code(sources.code) if sources.code else None
+        return replace(sources, artifacts=artifacts, code=code)
 
     def data(self, data: RunData) -> RunData:
         """Add the model of a started run. The result has the examples, and no second copy of the model."""
         of_model = {file.sha256 for file in data.manifest.files.values()}
-        data = replace(data, contents={name: it for name, it in data.contents.items() if name not in of_model})
+        examples = {digest: content for digest, content in data.contents.items() if digest not in of_model}
+        data = replace(data, contents=examples)
         has_graph = isinstance(data.manifest, ArtifactManifest)
         return replace(data, folder=self.model(data.folder, data.graph)) if has_graph else data
 
@@ -142,7 +149,7 @@ def _read(file: Path | bytes, part: Slice) -> bytes:
 
 
 def pickled(job: object, own_part: str) -> bytes:
-    """Pickle a job with the user's modules. Raise ClusterError if its ``own_part`` cannot be copied."""
+    """Pickle a job with the user's modules. If that fails, the error blames ``own_part``, such as "the strategy"."""
     try:
         return copy_of(job)
     except Exception as error:
@@ -154,7 +161,7 @@ def pickled(job: object, own_part: str) -> bytes:
 
 def _digest_of(files: Files) -> str:
     digests = {
-        name: hashlib.sha256(it).hexdigest() if isinstance(it, bytes) else cached_sha256_of(it)
-        for name, it in files.items()
+        name: hashlib.sha256(file).hexdigest() if isinstance(file, bytes) else cached_sha256_of(file)
+        for name, file in files.items()
     }
     return hashlib.sha256(json.dumps(digests, sort_keys=True).encode()).hexdigest()[:32]

@@ -1,6 +1,8 @@
 """Carry out jobs on a Dask worker. Each runs in a child process, because Dask cannot stop a thread.
 
-A worker imports this module in its event loop, so it imports little.
+``connection.py`` calls the public functions here through Dask. A *caller* is the id of one such connection. A job is a
+pickled function, and its files arrive before it as *parcels*, which the worker stores under their digests. A worker
+imports this module in its event loop, so it imports little.
 """
 
 from __future__ import annotations
@@ -35,24 +37,38 @@ IDLE_S = 120.0
 """Seconds without a job after which a child ends, because its caller may have been killed."""
 KEPT_S = 24 * 3600
 """Seconds after their last use for which a worker keeps files."""
-_LOCK, _GPU = threading.RLock(), threading.Lock()
+_LOCK = threading.RLock()
+_GPU = threading.Lock()
+"""Lets only one job at a time use the GPU, also of several callers."""
 
 
 @functools.cache
 def software() -> dict[str, str]:
-    """Return what decides the bits of a result on this machine. A checkout changes its code, but not its version."""
+    """Return the versions of all that decides the bits of a result on this machine."""
+    python = platform.python_version().rpartition(".")[0]
+    found = {"fedbus": f"with the code {_code_digest()[:8]}", "Python": python}
+    for package in ("numpy", "torch", "onnxruntime", "onnxruntime-gpu", "onnxruntime-training-cpu"):
+        with contextlib.suppress(PackageNotFoundError):
+            name, _, build = package.partition("-")
+            found[name] = f"{version(package)} {build}".strip()
+    return found | {"the processor": _processor()}
+
+
+def _code_digest() -> str:
+    """Return the SHA-256 of all modules of fedbus. In a checkout, the code can change while the version stays."""
     code = hashlib.sha256()
     for parent, folders, names in os.walk(sys.modules["fedbus"].__path__[0], followlinks=True):
         folders[:] = sorted(name for name in folders if Path(parent, name, "__init__.py").is_file())
         for name in sorted(name for name in names if name.endswith(".py")):
             code.update(Path(parent, name).read_bytes())
-    found = {"fedbus": f"with the code {code.hexdigest()[:8]}", "Python": platform.python_version().rpartition(".")[0]}
-    for package in ("numpy", "torch", "onnxruntime", "onnxruntime-gpu", "onnxruntime-training-cpu"):
-        with contextlib.suppress(PackageNotFoundError):
-            name, _, build = package.partition("-")
-            found[name] = f"{version(package)} {build}".strip()
-    flags = re.findall(r"\bavx(?:2|512f)\b", info.read_text()) if (info := Path("/proc/cpuinfo")).exists() else ()
-    return found | {"the processor": " ".join([platform.machine(), *sorted(set(flags))])}
+    return code.hexdigest()
+
+
+def _processor() -> str:
+    """Return the architecture and its vector instructions, which change the rounding of matrix products."""
+    info = Path("/proc/cpuinfo")
+    flags = re.findall(r"\bavx(?:2|512f)\b", info.read_text()) if info.exists() else []
+    return " ".join([platform.machine(), *sorted(set(flags))])
 
 
 def describe(dask_worker: Any) -> dict[str, Any]:
@@ -61,22 +77,24 @@ def describe(dask_worker: Any) -> dict[str, Any]:
         for folder in _store_of(dask_worker).iterdir():
             if folder.stat().st_mtime < time.time() - KEPT_S:
                 shutil.rmtree(folder)
-    has = os.listdir(_store_of(dask_worker))
-    return {"name": dask_worker.name, "software": software(), "has_gpu": _has_gpu(dask_worker), "has": has}
+    parcels = os.listdir(_store_of(dask_worker))
+    return {"name": dask_worker.name, "software": software(), "has_gpu": _has_gpu(dask_worker), "has": parcels}
 
 
 def _has_gpu(worker: Any, devices: Path = Path("/dev")) -> bool:
     resources = worker.state.total_resources
     if "GPU" in resources:
         return bool(resources["GPU"])
-    if (visible := os.environ.get("CUDA_VISIBLE_DEVICES")) is not None:
+    visible = os.environ.get("CUDA_VISIBLE_DEVICES")
+    if visible is not None:
         return visible not in ("", "-1", "NoDevFiles")
     # A container gets its GPUs under the numbers that they have on its host.
     return any(devices.glob("nvidia[0-9]*"))
 
 
 def _store_of(worker: Any) -> Path:
-    (store := Path(worker.local_directory, "fedbus")).mkdir(exist_ok=True)
+    store = Path(worker.local_directory, "fedbus")
+    store.mkdir(exist_ok=True)
     return store
 
 
@@ -110,44 +128,62 @@ def carry_out(caller: str, job: Any, parcels: Sequence[str]) -> bytes | str:
     from distributed import get_worker
 
     worker: Any = get_worker()
-    key, store, reported = worker.get_current_task(), _store_of(worker), 0.0
+    key = worker.get_current_task()
+    store = _store_of(worker)
     for digest in parcels:
         if not (store / digest).is_dir():
             return "the worker has lost its files"
         os.utime(store / digest)
-    with _GPU if _has_gpu(worker) else contextlib.nullcontext(), _Child.of(caller, store) as child:
+    gpu_lock = _GPU if _has_gpu(worker) else contextlib.nullcontext()
+    with gpu_lock, _Child.of(caller, store) as child:
         with contextlib.suppress(EOFError, OSError):
             if problem := child.mailbox.put(job):
                 return problem
             child.connection.send_bytes(b"")
-            while worker.state.tasks[key].state == "executing" and child.process.exitcode is None:
-                if not child.connection.poll(CHECK_S):
-                    continue
-                if isinstance(step := child.connection.recv(), str):
-                    return step or child.mailbox.get()
-                if time.monotonic() > reported + CHECK_S:
-                    reported = time.monotonic()
-                    worker.log_event(TOPIC, (key, step))
+            result = _await_result(worker, key, child)
+            if result is not None:
+                return result
         child.end()
         return f"its process ended with exit code {child.process.exitcode}"
 
 
+def _await_result(worker: Any, key: str, child: _Child) -> bytes | str | None:
+    """Pass on the progress of a job until it ends. Return None if Dask cancels its task, or the child dies."""
+    reported_at = 0.0
+    while worker.state.tasks[key].state == "executing" and child.process.exitcode is None:
+        if not child.connection.poll(CHECK_S):
+            continue
+        message = child.connection.recv()
+        if message == "":
+            result: bytes = child.mailbox.get()
+            return result
+        if isinstance(message, str):
+            return message
+        if time.monotonic() > reported_at + CHECK_S:
+            reported_at = time.monotonic()
+            worker.log_event(TOPIC, (key, message))
+    return None
+
+
 def end_children(caller: str) -> None:
     """End the processes of a caller, also during a job."""
-    for child in [child for child in [*_CHILDREN] if child.caller == caller]:
-        child.end()
+    for child in list(_CHILDREN):
+        if child.caller == caller:
+            child.end()
 
 
 class _Child:
     """A process that carries out the jobs of one caller in turn, so that it imports fedbus only once."""
 
     def __init__(self, caller: str, store: Path) -> None:
-        self.caller, (self.connection, there) = caller, multiprocessing.Pipe()
+        self.caller = caller
+        self.connection, child_end = multiprocessing.Pipe()
         self._idle: threading.Timer | None = None
+        """While the child has no job, the timer that will end it."""
         self.mailbox = Mailbox()
         weakref.finalize(self, self.mailbox.close)
-        with there:
-            self.process = FreshProcess(serve, there, [self.mailbox])
+        with child_end:
+            self.process = FreshProcess(serve, child_end, [self.mailbox])
         self.connection.send(str(store))
         _CHILDREN.add(self)
 
@@ -156,7 +192,9 @@ class _Child:
     def of(cls, caller: str, store: Path) -> Iterator[_Child]:
         """Yield an idle child of this caller, or a new one."""
         with _LOCK:
-            child = next((it for it in _CHILDREN if it.caller == caller and it._idle), None) or cls(caller, store)
+            of_caller = [child for child in _CHILDREN if child.caller == caller]
+            idle = [child for child in of_caller if child._idle]
+            child = idle[0] if idle else cls(caller, store)
             child._wake()
         yield child
         with _LOCK:
@@ -183,12 +221,20 @@ _CHILDREN: set[_Child] = set()
 
 
 def serve(descriptor: int, mailbox_descriptor: int) -> None:
-    """Call each job with a function that reports a step. Then send an empty text, or why its result is lost."""
-    connection, mailbox = Connection(descriptor), Mailbox(mailbox_descriptor)
+    """Run the jobs of a ``_Child``. After each, send an empty text if its result is in the mailbox, or else why not."""
+    connection = Connection(descriptor)
+    mailbox = Mailbox(mailbox_descriptor)
     sys.path[:] = map(os.path.abspath, sys.path)
     # The paths in a job start at the folder with the parcels.
     os.chdir(connection.recv())
     keep_freed_memory()
+
+    def run_job() -> object:
+        job = pickle.loads(mailbox.get())
+        # The job reports its progress through this function.
+        return job(connection.send)
+
     for _ in messages_of(connection):
-        result = outcome_of(lambda: pickle.loads(mailbox.get())(connection.send))
-        connection.send(mailbox.put(pickle.dumps(result, pickle.HIGHEST_PROTOCOL)))
+        result = outcome_of(run_job)
+        problem = mailbox.put(pickle.dumps(result, pickle.HIGHEST_PROTOCOL))
+        connection.send(problem)

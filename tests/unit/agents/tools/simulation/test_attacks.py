@@ -20,7 +20,7 @@ from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.tables import table_of
 from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.custom_training import UserTask
-from fedbus.agents.tools.simulation.learner import Vector
+from fedbus.agents.tools.simulation.round_data import Vector
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.data.user_dataset import decode_examples
 from tests.builders import config as run_config

@@ -10,8 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from fedbus.agents.tools.simulation.devices import DAY_S, EARLY_S, FLEETS, Device, FleetError, FleetSpec, SimulatedFleet
+from fedbus.agents.tools.simulation.devices import FLEETS, FleetSpec, SimulatedFleet
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
+from fedbus.agents.tools.simulation.fleet import DAY_S, EARLY_S, Device, FleetError
 
 USERS = [f"user-{number:04}" for number in range(3_000)]
 

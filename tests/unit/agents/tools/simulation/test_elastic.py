@@ -10,10 +10,12 @@ from dataclasses import dataclass
 import numpy as np
 import pytest
 
-from fedbus.agents.tools.simulation.learner import RoundInputs, SimulatedLearner
-from fedbus.agents.tools.simulation.processes import Mailbox
+from fedbus.agents.tools.simulation.learner import SimulatedLearner
+from fedbus.agents.tools.simulation.processes import Mailbox, WorkerFailedError
+from fedbus.agents.tools.simulation.round_data import RoundInputs
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
-from fedbus.agents.tools.simulation.workers import Elastic, WorkerFailedError, shrinking_parts
+from fedbus.agents.tools.simulation.worker_pool import shrinking_parts
+from fedbus.agents.tools.simulation.workers import Elastic
 
 
 @dataclass

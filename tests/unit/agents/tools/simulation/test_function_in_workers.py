@@ -16,8 +16,8 @@ import pytest
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError
-from fedbus.agents.tools.simulation.processes import copy_of
-from fedbus.agents.tools.simulation.workers import WorkerFailedError
+from fedbus.agents.tools.simulation.pickling import copy_of
+from fedbus.agents.tools.simulation.processes import WorkerFailedError
 from tests.unit.agents.tools.simulation.test_simulate import events_of, shifted, simulated, small
 
 SCRIPT = """

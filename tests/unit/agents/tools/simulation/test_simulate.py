@@ -29,7 +29,8 @@ from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.tables import round_rows
 from fedbus.agents.tools.simulation.custom_training import TrainingFunctionError, UserTask
 from fedbus.agents.tools.simulation.devices import FleetSpec, SimulatedFleet
-from fedbus.agents.tools.simulation.learner import EngineLearner, Vector
+from fedbus.agents.tools.simulation.learner import EngineLearner
+from fedbus.agents.tools.simulation.round_data import Vector
 from fedbus.agents.tools.simulation.simulate import (
     SimulatedBus,
     SimulationOptions,

@@ -13,9 +13,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.agents.tools.simulation.devices import Fleet, FleetError
+from fedbus.agents.tools.simulation.available_periods import merged_periods
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
-from fedbus.agents.tools.simulation.traces import TracedFleet, merged_periods
+from fedbus.agents.tools.simulation.fleet import Fleet, FleetError
+from fedbus.agents.tools.simulation.traces import TracedFleet
 from fedbus.agents.tools.simulation.traces_columns import Meaning, meaning_of
 from fedbus.agents.tools.simulation.traces_files import trace_of
 from fedbus.data.tables.table import Table
