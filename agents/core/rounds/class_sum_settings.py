@@ -1,4 +1,9 @@
-"""Complete the settings of a run with class sums, and check that they and its model can work."""
+"""Apply the rules for the settings of a run with class sums.
+
+With this strategy, nothing is trained. Each user sends the sum of its examples' features for each class, and the server
+solves a linear head for a frozen encoder from them. Users with many examples, such as sites, also send the Gram matrix
+of their features.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +53,7 @@ def with_one_pass(config: RunConfig) -> RunConfig:
 
 
 def _rounds_for_all(config: RunConfig) -> int:
+    """Return the number of rounds after which each user has been selected once."""
     return math.ceil(config.users / max(1, config.selected_users))
 
 
@@ -73,7 +79,8 @@ def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
 def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
     """Return the number of values in an update. The sums of many users tell enough without their Gram matrices."""
     is_like_sites = config.users <= _MOST_LIKE_SITES and config.images_per_user > _MOST_EXAMPLES_OF_A_VISITOR
-    return shape.sums(with_gram=bool(config.sites) or (is_like_sites and not config.visitors))
+    with_gram = bool(config.sites) or (is_like_sites and not config.visitors)
+    return shape.sums(with_gram=with_gram)
 
 
 def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
@@ -81,7 +88,9 @@ def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
     classes = len(manifest.model.classes)
     features = manifest.step.features if manifest.step else ()
     weights, *biases = (tensor.shape for tensor in manifest.trainable)
-    if len(features) != 1 or weights != (classes, *features) or biases not in ([], [(classes,)]):
+    has_one_matrix = len(features) == 1 and weights == (classes, *features)
+    has_at_most_one_bias = biases in ([], [(classes,)])
+    if not (has_one_matrix and has_at_most_one_bias):
         raise NoLinearHeadError(
             f"{OPTION} needs a frozen encoder with a linear head, and {manifest.name} is another model",
             hint="use `sources.model=sentence-transformers/all-MiniLM-L6-v2` for texts, or "

@@ -1,4 +1,10 @@
-"""Check that the settings of a run fit each other and its model."""
+"""Check that the settings of a run fit each other and its model.
+
+``RunConfig`` validates each value alone. ``check_settings`` adds the rules between them, including those that the
+modules beside this one have for each kind of run. ``check_methods`` and ``check_criterion`` follow once the model and
+the data are known. *Methods* are changes to the clients' SGD, such as momentum or personal layers. The *criterion* is
+the score that selects the best round.
+"""
 
 from __future__ import annotations
 
@@ -93,6 +99,7 @@ def check_settings(config: RunConfig) -> None:
 
 
 def _check_target(config: RunConfig) -> None:
+    """Check that the run can have its criterion, and can reach the value at which it stops."""
     target, criterion = config.stop_at, config.criterion
     if criterion.direction and not (config.code_digest or config.kind == SURVIVAL):
         raise SettingsConflictError(
@@ -136,10 +143,10 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
     parts = {"": labels}
     if halves is not None:
         parts |= {"the selection half of ": labels[halves[0]], "the report half of ": labels[halves[1]]}
-    for part, found in parts.items():
-        if criterion.class_name and classes.index(criterion.class_name) not in found:
+    for part, part_labels in parts.items():
+        if criterion.class_name and classes.index(criterion.class_name) not in part_labels:
             problem = f"no example of {criterion.class_name!r}"
-        elif criterion.base_measure.key == "auc" and found.min() == found.max():
+        elif criterion.base_measure.key == "auc" and part_labels.min() == part_labels.max():
             problem = "only one class"
         if problem:
             raise SettingsConflictError(
@@ -151,12 +158,12 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
 def _check_client_methods(config: RunConfig) -> None:
     """Check the settings of methods that change the training on clients."""
     training = config.training
-    keeping = (
+    with_user_state = (
         ("`strategy=scaffold`", config.strategy == SCAFFOLD),
         ("`training.personal`", training.personal),
         ("`training.ditto`", training.ditto),
     )
-    used = [option for option, value in keeping if value]
+    used = [option for option, value in with_user_state if value]
     if len(used) > 1:
         raise SettingsConflictError(
             f"{' and '.join(used)} exclude each other: a run can keep only one vector for each user",
@@ -224,7 +231,10 @@ def is_defended(config: RunConfig) -> bool:
     if config.max_update_norm or config.clip_norm or config.has_class_sums:
         return True
     strategy = built_in().get(config.strategy)
-    return bool(strategy and (issubclass(strategy, StoringStrategy) or (strategy.CLIPS and config.clip_to_median)))
+    if strategy is None:
+        return False
+    clips_to_median = strategy.CLIPS and bool(config.clip_to_median)
+    return issubclass(strategy, StoringStrategy) or clips_to_median
 
 
 def rejects_outliers(config: RunConfig) -> bool:
@@ -280,12 +290,20 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
             "another model",
             hint="leave it out, or build one: fedbus artifacts build --model NAME --train head --backbone-dtype int8",
         )
-    if not training.personal:
-        return
+    if training.personal:
+        _check_personal(training.personal, manifest)
+
+
+def _check_personal(prefixes: tuple[str, ...], manifest: ArtifactManifest) -> None:
+    """Check that each prefix selects a trained parameter, and that some parameters are still shared."""
     names = [tensor.name for tensor in manifest.trainable]
-    unknown = [start for start in training.personal if not any(name.startswith(start) for name in names)]
-    own = personal_parameters(manifest.trainable, training.personal)
-    if unknown or own is None or own.all():
+
+    def selects_any(prefix: str) -> bool:
+        return any(name.startswith(prefix) for name in names)
+
+    unknown = [prefix for prefix in prefixes if not selects_any(prefix)]
+    is_personal = personal_parameters(manifest.trainable, prefixes)
+    if unknown or is_personal is None or is_personal.all():
         shown = ", ".join(names[-_SHOWN_NAMES:]) + (" and others" if len(names) > _SHOWN_NAMES else "")
         problem = f"no trained parameter has a name that begins with {unknown[0]!r}" if unknown else "all are personal"
         raise SettingsConflictError(
@@ -295,6 +313,7 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
 
 
 def _check_head(strategy: Whitened, manifest: ArtifactManifest) -> None:
+    """Check that the model trains only a head of the shape that the strategy can whiten."""
     shapes = [tensor.shape for tensor in manifest.trainable]
     if strategy.fits(shapes):
         return

@@ -1,4 +1,8 @@
-"""Name the settings that cannot work in a run at sites, or that own code would ignore."""
+"""Name the settings that cannot work when fedbus does not control the users' data or their training.
+
+The first holds for *sites*, which are institutions that keep their examples. The second holds for *own code*, which
+trains in place of an engine of fedbus. ``check_settings`` raises an error for the first conflict.
+"""
 
 from __future__ import annotations
 

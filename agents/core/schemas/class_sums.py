@@ -1,4 +1,8 @@
-"""The values that the events of a run with class sums contain. ``fedbus.agents.core.heads`` explains such runs."""
+"""The values that the events of a run with class sums contain.
+
+Such a run solves a linear *head* for a frozen encoder from the sums of each class's features. An *answer* is an example
+that a user has labelled. ``fedbus.agents.core.heads`` explains the method.
+"""
 
 from __future__ import annotations
 

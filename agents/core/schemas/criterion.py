@@ -1,4 +1,8 @@
-"""The criterion that selects a run's best round and stops a run early: its setting ``best_by``."""
+"""The criterion that selects a run's best round and stops a run early: its setting ``best_by``.
+
+It is a declared measure (``f1``), such a measure for one class (``recall:fraud``), or a mean that the requester's own
+training code returns, with the direction that is better (``min:rmse``).
+"""
 
 from __future__ import annotations
 
@@ -10,13 +14,15 @@ from typing import NamedTuple
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, NAME_PATTERN, Measure, ModelFigures, named_measure
 
 DEFAULT_CRITERION = ACCURACY.key
-CLASS_MEASURES = {key: each.name for key, each in MEASURES.items() if each.is_per_class}
+CLASS_MEASURES = {key: measure.name for key, measure in MEASURES.items() if measure.is_per_class}
 """The measures that each class has, and their names in texts."""
-CRITERIA = tuple(key for key, each in MEASURES.items() if each.is_criterion)
+CRITERIA = tuple(key for key, measure in MEASURES.items() if measure.is_criterion)
 MAX_CRITERION = 1_000
 """Maximum characters of a criterion, which can contain the name of a class."""
 DIRECTIONS = ("max", "min")
 """The prefixes of a criterion that names a mean of own code, as in ``min:rmse``."""
+_SHOWN_CLASSES = 10
+"""Classes that a message lists, so that it stays short."""
 _USUAL_NAME = re.compile(
     r"(?:(?:eval|test|val|valid|validation)[-_ ])?(?:(?P<accuracy>acc|accuracy)|(?P<loss>(?:log_?)?loss))"
 )
@@ -25,7 +31,9 @@ _USUAL_NAME = re.compile(
 def usual_name(name: str) -> str:
     """Return ``accuracy`` or ``loss`` for their common spellings, such as ``eval_acc``. Other names pass."""
     match = _USUAL_NAME.fullmatch(name.lower())
-    return (match and match.lastgroup) or name
+    if match and match.lastgroup:
+        return match.lastgroup
+    return name
 
 
 class Criterion(NamedTuple):
@@ -124,6 +132,6 @@ class Criterion(NamedTuple):
         if is_quantity and self.needs_classes:
             return f"a model that estimates a quantity has no {self.measure}: use accuracy, which is its R², or loss"
         if self.class_name and self.class_name not in classes:
-            more = f" and {len(classes) - 10:,} more" if len(classes) > 10 else ""
-            return f"there is no class {self.class_name!r}: use one of {', '.join(classes[:10])}{more}"
+            more = f" and {len(classes) - _SHOWN_CLASSES:,} more" if len(classes) > _SHOWN_CLASSES else ""
+            return f"there is no class {self.class_name!r}: use one of {', '.join(classes[:_SHOWN_CLASSES])}{more}"
         return ""

@@ -2,6 +2,14 @@
 
 A ``Payload`` is stored in the event stream. A ``Live`` message goes only to the programs that subscribe at that moment.
 
+The classes follow the life of a run. The *operator* starts it, and the *labeller* labels each user's examples. In each
+round, the *dispatcher* assigns tasks, the *gateway* passes them to clients and submits their updates, the *aggregator*
+publishes a model, and the *evaluator* scores it. Some events occur only in certain runs:
+
+- A *real user* keeps its examples. It is a *site* (an invited institution) or a *visitor* of a web page.
+- In a *protected* run, updates are masked, and *helpers* remove the masks from their sum.
+- A *fit* (a linear or additive model) and a head from *class sums* are solved from sums, and not trained.
+
 ``Token`` makes a field a part of the message's subject. A ``Ref`` refers to an object in the object store or at an edge
 site. ``Document`` marks a reference to a JSON object, and gives its schema. ``BULK`` marks references to training
 examples, which recordings of a run omit by default.
@@ -212,7 +220,10 @@ class UserJoined(Payload):
     @property
     def reason(self) -> str:
         """The problem in words, or an empty text."""
-        return PROBLEMS[self.problem] + (f" ({self.column!r})" if self.column else "") if self.problem else ""
+        if self.problem is None:
+            return ""
+        words = PROBLEMS[self.problem]
+        return f"{words} ({self.column!r})" if self.column else words
 
 
 class HelperJoined(Payload):
@@ -557,24 +568,26 @@ class SiteEvaluation(Frozen):
 
     @model_validator(mode="after")
     def _has_sums_or_problem(self) -> Self:
-        event, examples = self.event, sum(part.examples for part in self.sums.parts) if self.sums else 0
-        if (
-            event.sums
-            or event.examples != examples
-            or not (bool(self.sums) == bool(event.score) != bool(event.problem))
-        ):
+        event = self.event
+        if self.sums:
+            examples = sum(part.examples for part in self.sums.parts)
+            is_consistent = event.score is not None and event.problem is None and event.examples == examples
+        else:
+            is_consistent = event.score is None and event.problem is not None and event.examples == 0
+        # Only the gateway may set the reference.
+        if event.sums or not is_consistent:
             raise ValueError("an evaluation has a problem, or a score with the sums of as many examples")
         return self
 
 
 def _finite_losses(data: dict[str, Any]) -> dict[str, Any]:
     """Upgrade format 1 to 2. Format 1 has null for a loss that is not finite, format 2 has ``LARGEST_LOSS``."""
-    scores = {
-        name: score | {"loss": LARGEST_LOSS}
-        for name in ("base", "updated")
-        if isinstance(score := data.get(name), dict) and score.get("loss", 0.0) is None
-    }
-    return data | scores
+    upgraded = dict(data)
+    for name in ("base", "updated"):
+        score = data.get(name)
+        if isinstance(score, dict) and score.get("loss", 0.0) is None:
+            upgraded[name] = score | {"loss": LARGEST_LOSS}
+    return upgraded
 
 
 class ModelEvaluated(RoundPayload):
@@ -732,6 +745,7 @@ SITES_EVERY_S = 0.5
 
 
 MAX_PROCESS_ID = 32
+"""Most characters of the random ID with which a site's process names itself."""
 
 
 class TakenSeat(Frozen):

@@ -1,4 +1,8 @@
-"""The values that the events and the result of a fit contain. ``fedbus.agents.core.fits`` explains fits."""
+"""The values that the events and the result of a fit contain.
+
+A *fit* is a linear or additive model of a table. In each round, or *step*, the users send sums over their rows, from
+which the server improves the coefficients until they converge. ``fedbus.agents.core.fits`` explains the method.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +41,7 @@ CONCORDANCE = "concordance"
 """Name of the score of a survival model, Harrell's C."""
 
 FamilyName = Literal["classes", "quantity", "survival"]
+"""What a fit predicts: a class, a number, or the time until an event."""
 
 
 class CalibrationGroup(Frozen):

@@ -3,6 +3,8 @@
 Events, reports, tables, exports, experiments, ``best_by`` and the dashboard follow from these fields. A measure with a
 ``formula`` needs no other code. One that each class has also needs a field in ``ClassMeasures`` and ``ClassReport``,
 which are stored formats, and its formula in ``browser_client/src/runs/class_measures.ts``.
+
+A requester's *own code* can also return *named means*, such as ``rmse``, about which fedbus knows only the name.
 """
 
 from __future__ import annotations
@@ -72,7 +74,9 @@ class Measure:
         if value is None:
             return missing
         if self.unit == "label":
-            return f"{float(f'{value:.3g}'):.15g}"
+            rounded = float(f"{value:.3g}")
+            # This format writes 12300 without an exponent.
+            return f"{rounded:.15g}"
         if self.key.startswith(_NAMED) and 0 < abs(value) < _SMALLEST_DECIMAL:
             return f"{value:.3g}"
         return f"{value:.1%}" if self.is_percentage else f"{value:.3f}"
@@ -93,11 +97,28 @@ def named_measure(name: str) -> Measure:
     return Measure(name, "plain", needs=None, is_criterion=False, key=_NAMED + name)
 
 
+def _accuracy(counts: Counts) -> float:
+    return sum(counts.correct) / sum(counts.true)
+
+
+def _precision(correct: int, true: int, predicted: int) -> float:
+    return correct / max(predicted, 1)
+
+
+def _recall(correct: int, true: int, predicted: int) -> float:
+    return correct / true
+
+
+def _f1(correct: int, true: int, predicted: int) -> float:
+    return 2 * correct / (true + predicted)
+
+
 def _per_class(name: str, formula: Callable[[int, int, int], float]) -> Measure:
     return Measure(name, is_per_class=True, class_formula=formula)
 
 
 def _mean(what: str) -> Any:
+    """Return the pydantic field of a mean over the classes."""
     text = f"{what}: unweighted mean over the classes with examples. Null for a quantity, and from earlier versions"
     return optional(None, text, ge=0, le=1)
 
@@ -111,7 +132,7 @@ class ModelFigures(Frozen):
     For a model that estimates a quantity, ``accuracy`` holds R².
     """
 
-    accuracy: Annotated[Value, Measure("accuracy", needs=None, formula=lambda n: sum(n.correct) / sum(n.true))] = None
+    accuracy: Annotated[Value, Measure("accuracy", needs=None, formula=_accuracy)] = None
     loss: Annotated[Value, Measure("loss", "plain", needs=None, is_more_better=False)] = None
     mean_absolute_error: Annotated[
         Value, Measure("mean error", "label", needs="quantity", is_more_better=False, is_criterion=False)
@@ -125,9 +146,9 @@ class ModelFigures(Frozen):
             le=1,
         )
     )
-    precision: Annotated[Value, _per_class("precision", lambda hits, _, said: hits / max(said, 1))] = _mean("precision")
-    recall: Annotated[Value, _per_class("recall", lambda hits, true, _: hits / true)] = _mean("recall")
-    f1: Annotated[Value, _per_class("F1", lambda hits, true, said: 2 * hits / (true + said))] = _mean("F1")
+    precision: Annotated[Value, _per_class("precision", _precision)] = _mean("precision")
+    recall: Annotated[Value, _per_class("recall", _recall)] = _mean("recall")
+    f1: Annotated[Value, _per_class("F1", _f1)] = _mean("F1")
     auc: Annotated[Value, Measure("AUC", "plain", is_per_class=True)] = _mean(
         "area under the ROC curve, one against the rest"
     )
@@ -149,7 +170,7 @@ class ModelFigures(Frozen):
         return next(iter(self.measures()), ACCURACY)
 
     def declared(self, key: str) -> Value:
-        """Return the value of one of ``MEASURES``. R² and the loss have their signs."""
+        """Return the value of one of ``MEASURES``. R² and the loss can be negative, unlike their fields in events."""
         if key == ACCURACY.key:
             return self.value
         if key == LOSS.key and self.loss is None:
@@ -174,10 +195,11 @@ class ModelFigures(Frozen):
 
     def measures(self) -> dict[Measure, float]:
         """Return the known measures with their values. The named means of a subclass with ``metrics`` come last."""
-        values = {ACCURACY if self.mean_absolute_error is None else R2: self.value}
-        values |= {each: self.declared(key) for key, each in MEASURES.items() if each is not ACCURACY}
+        main = ACCURACY if self.mean_absolute_error is None else R2
+        values = {main: self.value}
+        values |= {measure: self.declared(key) for key, measure in MEASURES.items() if measure is not ACCURACY}
         values |= {named_measure(name): value for name, value in self._named_means().items()}
-        return {each: value for each, value in values.items() if value is not None}
+        return {measure: value for measure, value in values.items() if value is not None}
 
     def figures(self) -> dict[str, Any]:
         """Return the fields of ``ModelFigures``, and any named means. R² and the loss have their signs."""
@@ -187,14 +209,14 @@ class ModelFigures(Frozen):
 
     def side_measures(self) -> dict[Measure, float]:
         """Return the known measures that are not criteria, such as the mean error. Texts show them before the loss."""
-        return {each: value for each, value in self.measures().items() if not each.is_criterion}
+        return {measure: value for measure, value in self.measures().items() if not measure.is_criterion}
 
 
 MEASURES = {
-    key: replace(each, key=key)
+    key: replace(measure, key=key)
     for key, field in ModelFigures.model_fields.items()
-    for each in field.metadata
-    if isinstance(each, Measure)
+    for measure in field.metadata
+    if isinstance(measure, Measure)
 }
 """All measures by their keys."""
 ACCURACY, LOSS, MEAN_ERROR = MEASURES["accuracy"], MEASURES["loss"], MEASURES["mean_absolute_error"]

@@ -1,6 +1,7 @@
 """Settings of a protected run, and the values that its events and task specifications contain.
 
-In a protected run, clients mask their updates. The server gets only the sum of a round, with noise.
+In a protected run, clients mask their updates. The server gets only the sum of a round, with noise. *Helpers* are
+the parties that remove the masks from that sum. A client sends each the seed of a mask, encrypted as a *seal*.
 ``fedbus.agents.core.privacy`` explains how.
 """
 
@@ -130,21 +131,23 @@ class ProtectionSpec(Frozen):
         return noise
 
 
-def switched(given: Any) -> Any:
+def switched(value: Any) -> Any:
     """Return the table ``protection`` with ``enabled`` set, or None for a plain run. True and False are accepted too.
 
     Raises:
         ValueError: protection is switched off, but has settings.
     """
-    if isinstance(given, ProtectionSpec):
-        given = given.model_dump() | ({"enabled": given.enabled} if "enabled" in given.model_fields_set else {})
-    if isinstance(given, bool):
-        given = {"enabled": given}
-    if not isinstance(given, dict):
-        return given
-    if given.get("enabled", True) is not False:
-        return {"enabled": True, **given}
-    if others := sorted(given.keys() - {"enabled"}):
+    if isinstance(value, ProtectionSpec):
+        # A dump omits the default of ``enabled``, even if it was set on purpose.
+        switch = {"enabled": value.enabled} if "enabled" in value.model_fields_set else {}
+        value = value.model_dump() | switch
+    if isinstance(value, bool):
+        value = {"enabled": value}
+    if not isinstance(value, dict):
+        return value
+    if value.get("enabled", True) is not False:
+        return {"enabled": True, **value}
+    if others := sorted(value.keys() - {"enabled"}):
         raise ValueError(f"it is switched off, but {others[0]} is set")
     return None
 

@@ -28,7 +28,9 @@ BINS = 256
 MAX_HALVINGS = 16
 """Most times that a crowded bin is halved. Smaller parts would be below the precision of float32."""
 Bin = tuple[Count, Count, Count, Count]
+"""A class, a bin of its histogram, and the numbers of examples in that bin: those of the class, and the others."""
 BinPart = tuple[Count, Count, Annotated[int, Field(ge=2, lt=2 << MAX_HALVINGS)], Count, Count]
+"""The same for a part of a bin, with the number of the part after that of the bin."""
 TRAINING_PREFIX = "train_"
 """Marks a metric of the training whose name would otherwise stand for a score on held-out examples."""
 
@@ -153,7 +155,7 @@ class ScoreSums(Frozen):
 
     @model_validator(mode="after")
     def _adds_up(self) -> Self:
-        if self.cells and sum(cell[2] for cell in self.cells) != self.examples:
+        if self.cells and sum(count for _, _, count in self.cells) != self.examples:
             raise ValueError("the confusion matrix has another number of examples")
         if any(entry[1] >= BINS for entry in (*self.bins, *self.parts_of_bins)):
             raise ValueError(f"a histogram has {BINS} bins")

@@ -1,4 +1,8 @@
-"""What a page reads to learn whether its answers have counted."""
+"""The receipt from which a visitor's web page learns whether its update is part of a model.
+
+An accepted upload can still be lost, for instance if its round fails. A *place* is the name under which a visitor took
+part in the round.
+"""
 
 from __future__ import annotations
 

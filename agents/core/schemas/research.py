@@ -1,4 +1,7 @@
-"""The messages between a researcher's commands and the gateway."""
+"""The messages between a researcher's commands and the gateway.
+
+A researcher may start runs at the invited sites, but has no access to the broker. So the gateway does it for them.
+"""
 
 from __future__ import annotations
 

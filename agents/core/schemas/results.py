@@ -1,4 +1,8 @@
-"""The values that events contain: measurements of clients, the gateway and the evaluator, and facts about runs."""
+"""The records that the events in ``events.py`` have as fields, such as the metrics of an update or a model's score.
+
+Most are measurements of a client, the gateway or the evaluator. Every value has bounds, because clients are not
+trusted. A *quantity* is a label that is a number, and *own code* is training code that a requester has written.
+"""
 
 from __future__ import annotations
 

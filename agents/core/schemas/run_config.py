@@ -1,4 +1,4 @@
-"""Settings of a run.
+"""Declare the settings of a run: ``RunConfig``, and the tables in it. The event ``run.started`` stores them.
 
 Each call of ``setting`` declares one setting completely, with its option, its form field and its key in run files. The
 order of the fields is part of a run's digest. ``setting.py`` explains the arguments, such as ``always_stored`` and
@@ -617,7 +617,8 @@ class RunConfig(Frozen):
             if not isinstance(value, bool | int | float | str):
                 remedy = 'write a list as a text, such as "8,4", or under [grid] to sweep over its values'
                 raise ValueError(f"{name} is a number, true, false or a text; {remedy}")
-        return {name: value == "True" if value in ("True", "False") else value for name, value in plain.items()}
+        truth_values = {"True": True, "False": False}
+        return {name: truth_values.get(value, value) for name, value in plain.items()}
 
     @field_validator("attack", mode="before")
     @classmethod
@@ -680,7 +681,8 @@ class RunConfig(Frozen):
     def steps(self) -> Steps:
         """Return how clients form training steps. The task type decides what the settings leave open."""
         training, has_images = self.training, self.kind == DEFAULT_TASK_TYPE
-        select = training.select or ("mismatched" if has_images else "all")
+        default: Select = "mismatched" if has_images else "all"
+        select = training.select or default
         if has_images and select == "mismatched":
             return Steps(select, None, training.augmentations)
         return Steps(select, training.batch_size or DEFAULT_BATCH_SIZE, 0)
@@ -728,9 +730,12 @@ class RunConfig(Frozen):
     @property
     def selected_users(self) -> int:
         """Number of users who train at a time."""
+        # 0.07 * 100 is slightly above 7 in floating point, and must not become 8.
         return math.ceil(self.fraction * self.users - 1e-9)
 
     @property
     def round_updates(self) -> int:
         """Largest number of updates in a round."""
-        return (self.asynchronous.buffer if self.asynchronous else None) or self.selected_users
+        if self.asynchronous and self.asynchronous.buffer:
+            return self.asynchronous.buffer
+        return self.selected_users

@@ -101,13 +101,15 @@ class RunDataset(Frozen):
     @classmethod
     def _named_once(cls, users: tuple[UserShard, ...]) -> tuple[UserShard, ...]:
         """Reject repeated names. A round has one task per user, so it would wait in vain for a second update."""
-        repeated = [name for name, count in Counter(user.user for user in users).items() if count > 1]
+        counts = Counter(user.user for user in users)
+        repeated = [name for name, count in counts.items() if count > 1]
         if repeated:
             raise ValueError(f"user {repeated[0]} is named more than once")
         return users
 
     @model_validator(mode="after")
     def _has_classes(self) -> Self:
+        """Reject a single class. Having none is possible only without examples on the server, as with own code."""
         if len(self.classes) < 2 and (self.classes or self.held_out):
             raise ValueError("classes: a dataset has at least 2")
         return self

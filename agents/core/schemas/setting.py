@@ -1,4 +1,4 @@
-"""Declare a setting of a run, and parse settings that are written as ``NAME=VALUE``.
+"""Declare a setting of a run.
 
 A setting is one field of ``RunConfig`` or of a class in it::
 
@@ -10,13 +10,14 @@ from this line.
 
 from __future__ import annotations
 
-import contextlib
-import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from pydantic import Field
+
+from fedbus.agents.core.schemas.name_value import parse_setting as parse_setting  # MOVED
+from fedbus.agents.core.schemas.name_value import parse_settings as parse_settings  # MOVED
 
 Group = Literal[
     "Run",
@@ -88,52 +89,13 @@ def setting(default: Any, help: str, *, always_stored: bool = False, **details: 
     declaration = Declaration(help=help, **details)
     description = f"{help} Default: {declaration.default_text}." if declaration.default_text else help
     for written, stored in declaration.spellings.items():
-        description += f" Events have {stored} for {written}." if stored else ""
-    is_omitted = None if always_stored or default is ... else lambda value: value == default
-    info = Field(default, description=description, exclude_if=is_omitted, **limits)
+        if stored:
+            description += f" Events have {stored} for {written}."
+
+    def is_default(value: object) -> bool:
+        return bool(value == default)
+
+    can_be_omitted = not always_stored and default is not ...
+    info = Field(default, description=description, exclude_if=is_default if can_be_omitted else None, **limits)
     info.metadata.append(declaration)
     return info
-
-
-def parse_setting(text: str, *, as_json: bool = False) -> tuple[str, Any]:
-    """Return the name and the value of ``NAME=VALUE``.
-
-    Numbers, percentages, ``true``, ``false`` and texts in double quotes are converted. Other values stay text.
-
-    Args:
-        as_json: convert all JSON values, also lists and ``null``, and nothing else. The value may then be empty.
-
-    Raises:
-        ValueError: the text does not have this form.
-    """
-    name, equals, value = (part.strip() for part in text.partition("="))
-    if not (name and equals and (value or as_json)):
-        raise ValueError(f"{text.strip()!r} is not a setting")
-    with contextlib.suppress(ValueError, RecursionError):
-        if isinstance(parsed := json.loads(value), bool | int | float | str) or as_json:
-            return name, parsed
-    with contextlib.suppress(ValueError):
-        if not as_json:
-            return name, float(value[:-1]) / 100 if value.endswith("%") else float(value)
-    return name, value
-
-
-def parse_settings(texts: Iterable[str], where: str, *, as_json: bool = False) -> dict[str, Any]:
-    """Return the values of several texts by name, as ``parse_setting`` reads them.
-
-    Args:
-        where: the option or field that has the texts, for error messages.
-
-    Raises:
-        ValueError: a text is not ``NAME=VALUE``, or a name occurs twice.
-    """
-    settings: dict[str, Any] = {}
-    for text in texts:
-        try:
-            name, value = parse_setting(text, as_json=as_json)
-        except ValueError:
-            raise ValueError(f"{where} takes NAME=VALUE, not {text!r}") from None
-        if name in settings:
-            raise ValueError(f"{where} has {name} more than once")
-        settings[name] = value
-    return settings

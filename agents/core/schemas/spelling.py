@@ -16,7 +16,12 @@ MENTION = re.compile(r"`([a-z_.]+)(?:=([^`]*))?`")
 
 def as_options(text: str, available: Container[str] | None = None) -> str:
     """Return a message for a command: "use --train-on all". A setting whose option is not available keeps its key."""
-    return _respelled(text, lambda setting: setting.option if available is None or setting.option in available else "")
+
+    def option_of(setting: Setting) -> str:
+        is_available = available is None or setting.option in available
+        return setting.option if is_available else ""
+
+    return _respelled(text, option_of)
 
 
 def as_labels(text: str) -> str:
@@ -25,14 +30,19 @@ def as_labels(text: str) -> str:
 
 
 def _respelled(text: str, name_of: Callable[[Setting], str]) -> str:
+    """Replace each mention of a setting. One stays as it is if ``name_of`` returns an empty text."""
     settings = {setting.key: setting for setting in settings_with_options()}
 
     def spell(mention: re.Match[str]) -> str:
         key, value = mention.groups()
         if key.startswith("strategy_settings."):
+            # The value of this setting is itself NAME=VALUE.
             key, _, value = mention[0].strip("`").partition(".")
-        if key not in settings or not (name := name_of(settings[key])):
+        name = name_of(settings[key]) if key in settings else ""
+        if not name:
             return mention[0]
-        return name if value is None or settings[key].value_type is bool else f"{name} {value}"
+        if value is None or settings[key].value_type is bool:
+            return name
+        return f"{name} {value}"
 
     return MENTION.sub(spell, text)

@@ -1,4 +1,4 @@
-"""Record who invites, revokes, withdraws and deletes, and read the whole audit trail.
+"""Keep the audit trail: who has invited, revoked or withdrawn a site, and who has started or deleted a run at sites.
 
 A run's own events say who started and cancelled it. They are copied to the trail before the run is deleted.
 """
@@ -51,7 +51,8 @@ async def record_withdrawal(bus: Bus, site: str) -> None:
 async def record_deletion(bus: Bus, run: str) -> None:
     """Record that the local user deletes a run. Call this while the run still has its first and its last event."""
     start = await bus.find(filter_of(RunStarted, run=run))
-    if start is None or not isinstance(started := start.event.data, RunStarted):
+    started = start.event.data if start else None
+    if start is None or not isinstance(started, RunStarted):
         return
     for entry in await _of_runs(bus, run):
         await AuditTrail(bus.connection).add(entry)
@@ -67,11 +68,13 @@ async def audit_entries(bus: Bus) -> list[AuditEntry]:
 
 
 async def _record_removal(bus: Bus, entry: AuditEntry, anchor: str) -> None:
+    """Add an entry to the trail, and to the notes of ``removals.py``, which a restore from a backup cannot undo."""
     note_removal(Removal(entry=entry, anchor=anchor))
     await AuditTrail(bus.connection).add(entry)
 
 
 def _of_tokens(records: list[TokenRecord]) -> Iterator[AuditEntry]:
+    """Derive entries from the tokens. A stored entry with the same ID, which names a person, replaces one."""
     for record in records:
         if not record.is_of_command:
             yield _of_token("invited", record)

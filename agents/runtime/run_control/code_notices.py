@@ -1,4 +1,9 @@
-"""Name the settings that own code may ignore, and where a run differs from the one that Flower would make of an app."""
+"""Warn before a run with own code of the ways in which that code may not do what its author expects.
+
+A plain Python file may ignore a param. Of a Flower app, fedbus runs only the ClientApp. So the sources of its ServerApp
+are read into a ``ServerPlan``, and each difference from the run becomes a sentence. ``COMPUTED`` stands for a value
+that only running the ServerApp would reveal.
+"""
 
 from __future__ import annotations
 
@@ -82,13 +87,15 @@ def _strategy_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
 
 
 def _argument_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
+    """Compare the run with the arguments of the ServerApp's strategy."""
     arguments = {name: value for name, value in plan.arguments.items() if not _WITHOUT_EFFECT.fullmatch(name)}
     fractions = [arguments.pop(name) for name in _TRAINING_FRACTIONS if name in arguments]
     fraction = fractions[0] if fractions else 1.0
     trains = f"The run trains {config.selected_users:,} of {config.users:,} in each round"
+    both_train_everybody = fraction == 1 and config.selected_users == config.users
     if not isinstance(fraction, int | float):
         yield f"{trains}, and the ServerApp computes its fraction."
-    elif plan.strategies and not fraction == 1 == config.selected_users / config.users:
+    elif plan.strategies and not both_train_everybody:
         yield f"{trains}, and the ServerApp draws its own sample with the fraction {fraction:g}."
     if arguments.get("fraction_evaluate") == 1:
         del arguments["fraction_evaluate"]
@@ -98,6 +105,7 @@ def _argument_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
 
 
 def _config_notices(params: Mapping[str, Any], function: str, sent: Any) -> Iterator[str]:
+    """Compare the run's params with the config that the ServerApp sends to a function of the client."""
     sends = f"the run sends only {_ROUND_KEY} and its `params`, which are the same in each round"
     if sent is COMPUTED:
         yield f"The ServerApp computes a config for {function}, and {sends}."
@@ -116,22 +124,24 @@ def _config_notices(params: Mapping[str, Any], function: str, sent: Any) -> Iter
 
 
 def _param_notices(config: RunConfig, source: Source, plan: ServerPlan, text: str) -> Iterator[str]:
-    known = list(source.config)
+    """Name the params that the app does not seem to read. ``text`` is its source code."""
+    config_keys = list(source.config)
     for sent in plan.configs.values():
         if sent is not COMPUTED:
-            known += map(str, sent)
+            config_keys += map(str, sent)
     for name in config.params:
-        if name in known:
+        if name in config_keys:
             continue
         is_quoted = re.search(rf"""["']{re.escape(name)}["']""", text)
-        respelled = [key for key in known if key.replace("_", "-") == name.replace("_", "-")]
+        respelled = [key for key in config_keys if key.replace("_", "-") == name.replace("_", "-")]
         if respelled or not is_quoted:
-            close = respelled or difflib.get_close_matches(name, known, n=1)
+            close = respelled or difflib.get_close_matches(name, config_keys, n=1)
             advice = f" Did you mean {close[0]}?" if close else ""
             yield f"The config of {source.name} has no key {name}, so that param may have no effect.{advice}"
 
 
 def _client_notices(config: RunConfig, text: str) -> Iterator[str]:
+    """Name what a ClientApp with this source code experiences differently than in Flower."""
     if config.has_equal_weights:
         yield "The run gives all updates the same weight, and Flower weighs them by num-examples."
     if re.search(r"\b(context|ctx)\.state\b", text):

@@ -1,4 +1,8 @@
-"""Check that the datasets of a run match its model and each other: input format, classes, table schema and labels."""
+"""Check that the datasets of a run match its model and each other: input format, classes, table schema and labels.
+
+A run makes these checks before it stores its data. The *form* of data is the kind and shape of an example, in words.
+The *schema* of a table says how its columns become numbers.
+"""
 
 from __future__ import annotations
 
@@ -6,12 +10,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
+from fedbus.agents.runtime.run_control.data_findings import doubtful_findings as doubtful_findings  # MOVED
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
-from fedbus.data.dataset import Dataset, DatasetManifest
+from fedbus.data.dataset import Dataset
 from fedbus.data.splits import TINY_CLASS_SIZE
 from fedbus.data.tables.schema import (
     CategoryColumn,
@@ -22,7 +25,7 @@ from fedbus.data.tables.schema import (
     TableSchema,
     YesNoColumn,
 )
-from fedbus.data.wording import listed, one_line, short, some_of
+from fedbus.data.wording import listed, short, some_of
 
 _SHOWN_NAMES = 3
 """Maximum number of classes, categories or columns that an error message lists. ImageNet has a thousand classes."""
@@ -115,7 +118,7 @@ def _schema_differences(
     if isinstance(label, ClassLabel) and isinstance(other_label, ClassLabel):
         yield from compare("classes", label.classes, other_label.classes)
     if isinstance(label, QuantityLabel) and isinstance(other_label, QuantityLabel):
-        yield from compare("levels of the label", *(list(map(str, each.levels)) for each in (label, other_label)))
+        yield from compare("levels of the label", list(map(str, label.levels)), list(map(str, other_label.levels)))
     # This comes last, because tables with other rows differ in it, whatever else is different.
     yield from compare("replacements for missing values", list(map(_gap, columns)), list(map(_gap, others)))
 
@@ -137,15 +140,6 @@ def _gap(column: Column) -> str:
     """Describe what replaces the missing values of a column."""
     gap = None if isinstance(column, CategoryColumn) else column.gap
     return f"{gap:.9g} in {column.name}" if gap is not None else f"nothing in {column.name}"
-
-
-def doubtful_findings(config: RunConfig, users: DatasetManifest, held_out: DatasetManifest) -> tuple[str, ...]:
-    """Return the findings that a run repeats. Other held-out data and a labeller make some kinds void."""
-    void = ["copies", "persons", "users", "time"] * (held_out.findings != users.findings)
-    void += ["labels"] * (config.labelling.provider != "truth")
-    found = [it for it in users.findings if it.doubtful and it.kind not in void]
-    lines = [f"{it}{' (in fedbus data prepare)' * bool(it.options)}" for it in found]
-    return tuple(short(one_line(line), MAX_FINDING_LENGTH) for line in lines)
 
 
 def check_labelled(dataset: Dataset, folder: Path, indices: Iterable[int], purpose: str) -> None:
@@ -184,24 +178,22 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
     unknown = sorted(evaluated.keys() - trained)
     if None in trained or not unknown:
         return
-    if len(unknown) < len(evaluated) and max(evaluated[name] for name in unknown) <= TINY_CLASS_SIZE:
+    shares_a_class = len(unknown) < len(evaluated)
+    if shares_a_class and max(evaluated[name] for name in unknown) <= TINY_CLASS_SIZE:
         return
-    known = [name for name in users.classes if name in trained]
+    users_classes = [name for name in users.classes if name in trained]
     raise DataMismatchError(
         f"{evaluated_on} has the classes {listed(unknown, _SHOWN_NAMES)}, which no user has; "
-        f"{folder} has {listed(known, _SHOWN_NAMES)}",
+        f"{folder} has {listed(users_classes, _SHOWN_NAMES)}",
         hint="write the same class alike in both, or leave classes out that no user has, and prepare the data again",
     )
 
 
 def _difference(one: str, names: Sequence[str], other: str, other_names: Sequence[str]) -> str:
     """Name what only one side has. ``one`` and ``other`` are the names of the sides."""
-    differences = [
-        f"only {side} has {listed(own, _SHOWN_NAMES)}"
-        for side, own in (
-            (one, [name for name in names if name not in set(other_names)]),
-            (other, [name for name in other_names if name not in set(names)]),
-        )
-        if own
-    ]
+    differences = []
+    for side, present, elsewhere in ((one, names, set(other_names)), (other, other_names, set(names))):
+        only_here = [name for name in present if name not in elsewhere]
+        if only_here:
+            differences.append(f"only {side} has {listed(only_here, _SHOWN_NAMES)}")
     return "; ".join(differences) or "the same names in another order"

@@ -1,4 +1,8 @@
-"""Summarise prepared data for people: what was understood, what was left out, and a few examples."""
+"""Summarise prepared data for people: what was understood, what was left out, and a few examples.
+
+The dashboard shows a ``DataSummary`` after an upload, so that a wrong guess is noticed before a run. The examples are
+turned back from the model's input into what the source had: cells, texts or small images.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +47,10 @@ PREVIEW_SIZE = 64
 """Maximum pixels per side of a square image among the examples. Other images have at most as many pixels in all."""
 BARS = 24
 """Number of bars in the histogram of a quantity."""
+_SHOWN_NUMBERS = 3
+"""Numbers that are shown of a cell that has several."""
+_ONE_HOT_THRESHOLD = 0.5
+"""Tells 1 from 0 in the input for a category or for yes. Undoing the scaling leaves rounding errors in both."""
 _REPEATED = ("the label is ", "left out: ", "input columns: ")
 """Beginnings of notes that repeat what a summary has in its fields."""
 SMALL_MODEL = "small"
@@ -154,11 +162,12 @@ class DataSummary(_Part):
 def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes: Sequence[str] = ()) -> DataSummary:
     """Summarise the datasets that a preparation has written."""
     manifest, evaluated = users.manifest, None if held_out is None else held_out.manifest
-    counts, held = _counts(manifest), _counts(evaluated)
+    counts, held_out_counts = _counts(manifest), _counts(evaluated)
     table = manifest.table
     skipped = (*manifest.skipped, *(evaluated.skipped if evaluated else ()))
     facts: dict[str, Any] = {}
     if table is not None:
+        notes = [note for note in notes if not note.startswith(_REPEATED)]
         facts = {
             "label": table.label.name,
             "columns": tuple(map(_summarise_column, table.columns[:SHOWN_COLUMNS])),
@@ -167,12 +176,13 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
             "decimal": table.decimal,
         }
     if manifest.quantity:
-        facts["quantity"] = _quantity(manifest.quantity, counts + held)
+        facts["quantity"] = _quantity(manifest.quantity, counts + held_out_counts)
     elif not manifest.has_windows:
         # Classes without examples come last, but are listed: they are probably misspelt.
-        order = sorted(manifest.classes, key=lambda label: -counts[label] - held[label])
+        order = sorted(manifest.classes, key=lambda label: -counts[label] - held_out_counts[label])
         facts["classes"] = tuple(
-            ClassCount(name=label, users=counts[label], held_out=held[label]) for label in order[:SHOWN_CLASSES]
+            ClassCount(name=label, users=counts[label], held_out=held_out_counts[label])
+            for label in order[:SHOWN_CLASSES]
         )
     return DataSummary(
         name=name,
@@ -184,7 +194,7 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
         class_count=len(manifest.classes),
         skipped=skipped[:SHOWN_SKIPPED],
         skipped_count=len(skipped),
-        notes=tuple(note for note in notes if table is None or not note.startswith(_REPEATED)),
+        notes=tuple(notes),
         findings=manifest.findings,
         **facts,
         **_examples(users),
@@ -259,36 +269,43 @@ def _unscaled(values: NDArray[np.float64], scaling: Scaling | None) -> NDArray[n
 def _cells(values: NDArray[np.float64], columns: Sequence[Column], scaling: Scaling | None) -> list[list[str]]:
     """Return the cells from which the values of these first columns were made, as text."""
     rows: list[list[str]] = [[] for _ in values]
-    for column, at in positions_of(columns):
-        deviation = None if scaling is None else scaling.deviation[at.start]
-        for row, part in zip(rows, values[:, at].tolist(), strict=True):
+    for column, positions in positions_of(columns):
+        deviation = None if scaling is None else scaling.deviation[positions.start]
+        for row, part in zip(rows, values[:, positions].tolist(), strict=True):
             row.append(_cell(part, column, deviation))
     return rows
 
 
 def _cell(values: list[float], column: Column, deviation: float | None) -> str:
+    """Return the text of one cell, from the inputs that it has become."""
     match column:
         case CategoryColumn(categories=categories):
             largest = max(values)
-            return (*categories, OTHER)[values.index(largest)] if largest > 0.5 else ""
+            return (*categories, OTHER)[values.index(largest)] if largest > _ONE_HOT_THRESHOLD else ""
         case YesNoColumn():
-            return "yes" if values[0] > 0.5 else "no"
+            return "yes" if values[0] > _ONE_HOT_THRESHOLD else "no"
         case DateColumn(first=first):
             return str(date.fromisoformat(first) + timedelta(days=round(values[0])))
         case _:
-            return ", ".join(_number(value, deviation) for value in values[:3]) + (" …" if len(values) > 3 else "")
+            text = ", ".join(_number(value, deviation) for value in values[:_SHOWN_NUMBERS])
+            return f"{text} …" if len(values) > _SHOWN_NUMBERS else text
 
 
 def _number(value: float, deviation: float | None) -> str:
     """Format a number with the decimals that float32 has preserved of it."""
     if deviation is None:
         return f"{value:.6g}"
+    # Show four more digits than the first one of the column's standard deviation.
     decimals = max(0, min(20, 4 - floor(log10(deviation))))
-    return f"{round(value, decimals):.{decimals}f}".rstrip("0").rstrip(".") if decimals else f"{value:.0f}"
+    if decimals == 0:
+        return f"{value:.0f}"
+    return f"{round(value, decimals):.{decimals}f}".rstrip("0").rstrip(".")
 
 
 def _text(tokens: list[int], manifest: DatasetManifest) -> str:
     """Return a text from its tokens. Only those of the byte tokenizer can be turned back without its file."""
-    if manifest.vocabulary not in (None, len(BYTES)) or (manifest.vocabulary is None and manifest.classes != BYTES):
+    # The classes of running text are its tokens.
+    are_bytes = manifest.classes == BYTES if manifest.vocabulary is None else manifest.vocabulary == len(BYTES)
+    if not are_bytes:
         return f"{len(tokens)} tokens"
     return bytes(token for token in tokens if token != PADDING).decode("utf-8", "replace")[:SHOWN_TEXT]

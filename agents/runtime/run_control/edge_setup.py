@@ -44,7 +44,7 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
         users.append(UserShard(user=user, shard=_write(edge, encode_examples(dataset.examples[chosen]), folder)))
         truth[user] = labels[chosen].tolist()
     (folder / TRUTH_FILE).unlink(missing_ok=True)
-    if not any(UNLABELLED in own for own in truth.values()):
+    if not any(UNLABELLED in user_labels for user_labels in truth.values()):
         write_atomically(folder / TRUTH_FILE, json.dumps(truth).encode())
     used = sum(map(len, owned))
     edge_users = EdgeUsers(

@@ -1,4 +1,8 @@
-"""Write what a fit starts from: its base model and its manifest. Both follow from the schema of a table."""
+"""Write what a fit starts from: its base model and its manifest. Both follow from the schema of a table.
+
+A fit is a linear or additive model that the server solves from sums over the users' rows. It needs no training
+artifacts. Its *study* describes the inputs and the outcome, and its base model says which sums round 1 asks for.
+"""
 
 from __future__ import annotations
 

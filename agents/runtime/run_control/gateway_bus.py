@@ -1,6 +1,7 @@
 """Give a researcher's commands an event bus that needs only the gateway's address and a token.
 
-It has the researcher's own runs. So the same code prepares, follows and exports a run here and on the server's machine.
+A researcher starts runs at sites without access to the broker. This bus turns each call into HTTP requests, and shows
+only the researcher's own runs. So the same code prepares, follows and exports a run here and on the server's machine.
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ UPLOAD_S = 600.0
 """Seconds that the gateway may take to store a large model."""
 BLOCK_BYTES = 1 << 20
 """Bytes that are sent at a time. The time limit applies to each block."""
-_REFUSAL = re.compile(r"the gateway answers with status \d+: (.*?)( \[\w+\])?", re.DOTALL)
+_ERROR_CODE = re.compile(r" \[\w+\]\Z")
+"""The code at the end of a gateway's refusal. The command prints a code of its own."""
 
 
 class NotForResearchersError(FedbusError):
@@ -58,6 +60,7 @@ class _Requests(GatewayConnection):
             raise GatewayUnreachableError("the gateway's answer cannot be read", hint=hint) from None
 
     async def download(self, sha256: str) -> tuple[bytes, str]:
+        """Return the bytes of an object, and their media type."""
         async with self._request("GET", f"/objects/{sha256}", {}) as response:
             return await response.aread(), response.headers.get("content-type", DEFAULT_TYPE)
 
@@ -68,6 +71,7 @@ class _Requests(GatewayConnection):
             return answer.status_code == HTTPStatus.CREATED
 
     async def order(self, path: str, fields: Mapping[str, Any]) -> bool:
+        """Send a request as JSON. Return whether that has created something."""
         return await self.send(path, JSON_TYPE, json.dumps(fields).encode())
 
 
@@ -112,6 +116,7 @@ class GatewayObjects(MemoryObjects):
         yield await self.get(ref)
 
     async def _fetch(self, sha256: str) -> bool:
+        """Download an object unless it is in memory. Return whether it exists."""
         if sha256 not in self.contents:
             async with _unless_missing():
                 content, media_type = await self._requests.download(sha256)
@@ -149,11 +154,10 @@ class GatewayBus:
             async with http_client(address) as http:
                 yield GatewayBus(http)
         except RequestRefusedError as error:
-            hint = (
-                "ask the coordinator: fedbus token create --role research --name NAME" if error.concerns_token else ""
-            )
-            reason = _REFUSAL.fullmatch(error.message)
-            raise NotForResearchersError(reason[1] if reason else error.message, hint=hint) from None
+            hint = ""
+            if error.concerns_token:
+                hint = "ask the coordinator: fedbus token create --role research --name NAME"
+            raise NotForResearchersError(_ERROR_CODE.sub("", error.reason), hint=hint) from None
 
     async def site_states(self) -> list[SiteState]:
         """Return what ``site_lookup.site_states`` returns on the server."""
@@ -176,6 +180,7 @@ class GatewayBus:
         return Published(stored.sequence, stored.event, created)
 
     async def _start(self, started: RunStarted) -> bool:
+        """Upload a run as one body: a line of JSON that describes it, followed by the bytes of its objects."""
         manifest = ManifestFiles.model_validate_json(await self.objects.get(started.artifacts))
         study = Study(
             run=started.run,
@@ -245,27 +250,28 @@ class GatewayBus:
                 await retries.pause(f"cannot reach the coordinator: {error.message}")
 
     async def _stored(self, filters: list[str]) -> list[Stored]:
+        """Return the events so far that match a filter, in order."""
         runs = _runs_in(filters)
         if "*" in runs:
             runs = set((await self._requests.document("/research/runs", OwnRuns)).runs)
         for run in runs:
             await self._catch_up(run)
         pattern = pattern_of(filters)
-        events = [it for run in runs for it in self._events[run].values()]
-        events.sort(key=lambda it: it.sequence)
-        return [it for it in events if pattern.fullmatch(event_subject(it.event.data))]
+        events = [stored for run in runs for stored in self._events[run].values()]
+        events.sort(key=lambda stored: stored.sequence)
+        return [stored for stored in events if pattern.fullmatch(event_subject(stored.event.data))]
 
     async def _catch_up(self, run: str) -> None:
-        known = self._events[run]
-        feed = self._requests.events(run, since=max(known, default=0))
+        events = self._events[run]
+        feed = self._requests.events(run, since=max(events, default=0))
         async with _unless_missing(), contextlib.aclosing(feed):
             while (item := await anext(feed)) is not None:
-                known[item.stored.sequence] = _dated(item.stored)
+                events[item.stored.sequence] = _dated(item.stored)
 
 
 def _runs_in(filters: list[str]) -> set[str]:
     """Return the runs that filters of events name. ``*`` stands for all."""
-    return {each.split(".")[1].replace(">", "*") for each in filters}
+    return {subject.split(".")[1].replace(">", "*") for subject in filters}
 
 
 def _dated(stored: Stored) -> Stored:

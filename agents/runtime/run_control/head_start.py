@@ -1,4 +1,9 @@
-"""Solve the first head of a run with class sums, from its class names and its trusted examples."""
+"""Solve the first head of a run with class sums, from its class names and its trusted examples.
+
+Such a run keeps a pretrained encoder frozen, and solves a linear head from sums of the examples' features. The server
+keeps these sums as a ``HeadMemory``. So that the model is useful before round 1, the memory starts with the features of
+the class names, if the encoder reads texts, and with any *trusted* examples, which the operator has labelled.
+"""
 
 from __future__ import annotations
 

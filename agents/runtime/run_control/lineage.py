@@ -1,4 +1,8 @@
-"""Find out which sites' data each model contains, also through the runs that it was continued from."""
+"""Find out which sites' data each model contains, also through the runs that it was continued from.
+
+A site can *withdraw*: it asks that its data be used no longer. The operator then has to know every model that was
+trained on them, even in a later run without that site, and even if the run in between has been deleted.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +62,7 @@ class Lineage:
     def __init__(self, events: Iterable[Payload]) -> None:
         self.runs: dict[str, RunHistory] = {}
         self._makers: dict[str, tuple[RunHistory, int]] = {}
+        """The run and the round that first produced a model, by its SHA-256."""
         for data in events:
             self._fold(data)
 
@@ -90,7 +95,8 @@ class Lineage:
 
     def record_of_deletion(self, name: str) -> RunDeleted:
         """Return the event that deletes a run. It keeps the sites that other runs have inherited from it."""
-        heirs = [run for run in self.runs.values() if run.parent and run.parent.started.run == name]
+        successors = [(run.parent, run) for run in self.runs.values() if run.parent]
+        heirs = [run for parent, run in successors if parent.started.run == name]
         sites = {site for heir in heirs for site in heir.sites_in(0)}
         withdrawn = {site for heir in heirs for site in heir.withdrawn_in(0)}
         return RunDeleted(
@@ -105,7 +111,8 @@ async def read_lineage(bus: EventBus) -> Lineage:
     """Read the histories of all runs at sites."""
     events = list(await events_so_far(bus, "*", SiteWithdrawn, RunDeleted))
     for stored in await events_so_far(bus, "*", RunStarted):
-        if isinstance(started := stored.event.data, RunStarted) and started.config.sites:
+        started = stored.event.data
+        if isinstance(started, RunStarted) and started.config.sites:
             events += [stored, *await events_so_far(bus, started.run, UpdateSubmitted, ModelPublished)]
     events.sort(key=lambda stored: stored.sequence)
     return Lineage(stored.event.data for stored in events)

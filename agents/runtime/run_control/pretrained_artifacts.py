@@ -1,4 +1,8 @@
-"""Build the training artifacts of a pretrained model once for this account, and find them again."""
+"""Cache the training artifacts of pretrained models, for ``--model NAME``.
+
+Artifacts are the graphs and weights with which clients train. Building them needs torch and is slow, so each
+combination of a model and classes is built once, into the cache folder of the operating system's account.
+"""
 
 from __future__ import annotations
 
@@ -82,8 +86,9 @@ def build_pretrained(
             base = load_base(source, classes=classes, stage=stage)
     if descriptions and DESCRIPTIONS_KEY not in base.about:
         report(f"{model} does not read texts, so the descriptions of the classes have no effect")
-    if assumed := pixels_warning(build_artifacts(base, options, folder, command=command, stage=stage)):
-        report(assumed)
+    manifest = build_artifacts(base, options, folder, command=command, stage=stage)
+    if warning := pixels_warning(manifest):
+        report(warning)
     return folder
 
 
@@ -108,7 +113,8 @@ def _is_built(folder: Path) -> bool:
     if not (folder / MANIFEST_NAME).exists():
         return False
     about = load_manifest(folder, verify=False).base
-    return POOLING_KEY not in about or FROM_NAMES_KEY in about
+    is_text_encoder = POOLING_KEY in about
+    return not is_text_encoder or FROM_NAMES_KEY in about
 
 
 def _name(model: str, classes: Sequence[str] | None, descriptions: Mapping[str, str]) -> str:
@@ -118,4 +124,5 @@ def _name(model: str, classes: Sequence[str] | None, descriptions: Mapping[str, 
     changed = [(str(file), file.stat().st_mtime_ns) for file in files]
     identity = (_BUILD, model, classes and list(classes), changed, *descriptions.items())
     key = hashlib.sha256(repr(identity).encode()).hexdigest()
-    return f"{re.sub(r'[^A-Za-z0-9.-]+', '-', model).strip('-.')[-60:]}-{key[:12]}"
+    readable = re.sub(r"[^A-Za-z0-9.-]+", "-", model).strip("-.")
+    return f"{readable[-60:]}-{key[:12]}"

@@ -1,4 +1,4 @@
-"""Note revocations, withdrawals and deletions outside the broker's store, and find those that a restore has undone.
+"""Detect revocations, withdrawals and deletions that a restore from a backup has undone, from a note of each.
 
 A restored store cannot know what happened after its backup. So the notes are in the operator's home folder. Each has an
 *anchor*: a random ID that only the right broker has. One file thus serves all brokers of an operator.
@@ -95,4 +95,4 @@ async def _to_repeat(bus: Bus, removal: Removal, tokens: dict[str, TokenRecord])
 async def _is_recorded(bus: Bus, entry: AuditEntry) -> bool:
     """Return whether the audit trail has this entry, or a later one that repeats it."""
     recorded = await AuditTrail(bus.connection).entries(entry.action)
-    return any((it.run, it.sites) == (entry.run, entry.sites) and it.time >= entry.time for it in recorded)
+    return any((other.run, other.sites) == (entry.run, entry.sites) and other.time >= entry.time for other in recorded)

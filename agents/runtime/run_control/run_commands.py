@@ -1,4 +1,8 @@
-"""Start and cancel runs, and start rounds: check each request, and publish its event."""
+"""Carry out an operator's requests on the bus: to start a run, to start a round, or to cancel a run.
+
+Commands, the dashboard and Python programs share these functions. Each checks the request against the stored events,
+so that the operator gets an error at once, and then publishes the one event to which the agents react.
+"""
 
 from __future__ import annotations
 
@@ -95,9 +99,12 @@ async def begin_run(
         FedbusError: data or model are missing, damaged or do not match, or a setting is unknown.
     """
     await check_free(bus, run)
-    named = (starter or Starter(local_user())) if _names_people(config, simulated) else NOBODY
+    if not _names_people(config, simulated):
+        starter = NOBODY
+    elif starter is None:
+        starter = Starter(local_user())
     try:
-        started = await start_run(bus, run, config, sources, simulated, named)
+        started = await start_run(bus, run, config, sources, simulated, starter)
     except ConflictingEventError:
         # Another operator started a run of this name after the check.
         await check_free(bus, run)
@@ -125,7 +132,7 @@ async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
         ConflictingEventError: the round was requested before with another quorum, deadline or fraction.
     """
     await check_round(bus, request.run, request.round)
-    # A round that is requested in advance could not go back any more.
+    # Going back to an earlier model is a request for the next round, so a run with visitors must keep that free.
     is_early = request.round > 1 and request.base_model is None
     if (is_early or request.fraction) and (await find_run(bus, request.run)).config.visitors:
         raise RoundRefusedError(
@@ -150,7 +157,9 @@ async def cancel_run(bus: EventBus, run: str, reason: str = "", *, by: str = "")
     if (ended := await end_of(bus, run)) is not None:
         return ended
     models = len(await events_so_far(bus, run, ModelPublished))
-    person = (by or local_user()) if _names_people(started.config, started.simulated) else ""
+    person = ""
+    if _names_people(started.config, started.simulated):
+        person = by or local_user()
     cancelled = RunFinished(run=run, status="cancelled", reason=reason[:500], rounds=models, by=person)
     # The run may have ended after the check.
     with contextlib.suppress(ConflictingEventError):
@@ -211,12 +220,8 @@ async def check_round(bus: EventBus, run: str, number: int) -> None:
     for item in await events_so_far(bus, run, RoundStarted, RoundFailed, ModelPublished, RunFinished):
         state.fold(item)
     requested = state.rounds.get(number)
-    if (
-        state.finished
-        and number <= state.started.config.rounds
-        and requested is not None
-        and requested.started is not None
-    ):
+    was_requested = requested is not None and requested.started is not None
+    if state.finished and was_requested and number <= state.started.config.rounds:
         # Accept a repeated request. Scripts send it again if they lost the first answer.
         return
     if (reason := state.rejection_reason(number)) is not None:

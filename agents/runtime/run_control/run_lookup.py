@@ -1,11 +1,13 @@
-"""Find a run on the bus, read its events, and select one of its models."""
+"""Look up what the stored events say about a run: its start, its end, and the models that it has so far.
+
+Commands use these functions for a single question. To follow a run as it goes on, they use a ``RunView``.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
-from itertools import groupby
 from typing import Literal
 
 from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS, ModelChoice
@@ -177,25 +179,28 @@ class RunModels:
         scored, best = self.scores.get(number), self.best
         if scored is None or best is None:
             return ""
+        # Scores that different sites have measured cannot be compared.
         if scored.users != best.users or not is_clearly_worse(scored.score, best):
             return ""
         if best.criterion == Criterion():
             metric = scored.score.metric
-            own = f"an {metric.name} of {metric.text(scored.score.value)}"
+            worse = f"an {metric.name} of {metric.text(scored.score.value)}"
         else:
-            own = criterion_text(best.criterion, scored.score)
+            worse = criterion_text(best.criterion, scored.score)
         better = criterion_text(best.criterion, best.score)
-        return f"{name_of(number)} has {own}, and {best.name} {better}: --round best selects that one"
+        return f"{name_of(number)} has {worse}, and {best.name} {better}: --round best selects that one"
 
 
 async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     """Return the models that a run has so far. Its base model is round 0."""
-    models, scores = {0: started.base_model}, dict[int, ScoredRound]()
+    models = {0: started.base_model}
+    scores: dict[int, ScoredRound] = {}
     events = await events_so_far(bus, started.run, *CHOICE_EVENTS)
     choice = ModelChoice(started)
     for item in events:
-        choice.fold(item.event.data)
-        if isinstance(data := item.event.data, ModelPublished):
+        data = item.event.data
+        choice.fold(data)
+        if isinstance(data, ModelPublished):
             models.setdefault(data.round, data.model)
         elif isinstance(data, ModelEvaluated):
             for scored in rounds_in(data):
@@ -212,5 +217,16 @@ def listed(models: Collection[int]) -> str:
     rounds = sorted(set(models) - {0})
     if not rounds:
         return "only round 0, the base model"
-    spans = [[str(number) for _, number in span] for _, span in groupby(enumerate(rounds), lambda at: at[1] - at[0])]
-    return "0 (its base), " + ", ".join(f"{it[0]} to {it[-1]}" if len(it) > 2 else ", ".join(it) for it in spans)
+    spans: list[list[int]] = []
+    for number in rounds:
+        if spans and spans[-1][-1] == number - 1:
+            spans[-1].append(number)
+        else:
+            spans.append([number])
+    return "0 (its base), " + ", ".join(map(_span_text, spans))
+
+
+def _span_text(consecutive: Sequence[int]) -> str:
+    if len(consecutive) > 2:
+        return f"{consecutive[0]} to {consecutive[-1]}"
+    return ", ".join(map(str, consecutive))

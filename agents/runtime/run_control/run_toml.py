@@ -1,4 +1,8 @@
-"""Write the settings of a run as a run file."""
+"""Write the settings of a run as a run file.
+
+``fedbus run show --toml`` and the dashboard's form print such a file, and ``fedbus run start --config`` reads it. Its
+table ``objects`` names data and a model that are on the bus, and ``sources`` names files instead.
+"""
 
 from __future__ import annotations
 
@@ -18,29 +22,28 @@ from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
 _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
 # To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:
 # [sources]
-# artifacts = "DIR"
-# data = "DIR"
-# held_out = "DIR"
-# partition = {partition}
-
 """
+_SOURCES_ON_SERVER = '# artifacts = "DIR"\n# data = "DIR"\n# held_out = "DIR"\n# partition = {partition}\n'
+_SOURCES_AT_SITES = '# like = "schema.json"\n# code = "FILE.py"\n'
+_SOURCES_FOR_VISITORS = '# artifacts = "DIR"\n'
 
 
 def as_toml(started: RunStarted) -> str:
     """Return a run file that starts the same run again on the same bus."""
-    head = _HEAD.format(run=started.run, partition=json.dumps(started.partition or RunSources.partition))
     if started.config.sites:
-        head = head.partition("# artifacts =")[0] + '# like = "schema.json"\n# code = "FILE.py"\n\n'
+        example = _SOURCES_AT_SITES
     elif started.config.visitors:
-        head = head.partition("# data =")[0] + "\n"
-    return head + settings_toml(
-        started.config, objects_of(started).model_copy(update={"forked_from": started.forked_from})
-    )
+        example = _SOURCES_FOR_VISITORS
+    else:
+        example = _SOURCES_ON_SERVER.format(partition=json.dumps(started.partition or RunSources.partition))
+    objects = objects_of(started).model_copy(update={"forked_from": started.forked_from})
+    return _HEAD.format(run=started.run) + example + "\n" + settings_toml(started.config, objects)
 
 
 def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = None) -> str:
     """Return a run file with these settings. Without ``sources`` the run uses the bundled sample and model."""
     content = file_names(config.model_dump(mode="json"))
+    # The sites, or the places for visitors, determine the number of users.
     if config.sites:
         del content["users"], content["examples_per_user"]
     elif config.visitors:
@@ -54,8 +57,9 @@ def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = N
 
 
 def _lines(content: Settings, table: str = "") -> Iterator[str]:
+    """Yield the TOML of a table: its single values, and then the tables in it."""
     # TOML has no null. A missing setting means the same.
-    plain = {name: value for name, value in content.items() if not isinstance(value, Mapping) and value is not None}
+    plain = {name: value for name, value in content.items() if not isinstance(value, Mapping | None)}
     if table and plain:
         yield f"\n[{table}]"
     for name, value in plain.items():

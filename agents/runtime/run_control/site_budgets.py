@@ -1,4 +1,8 @@
-"""Fit a new run to the privacy budgets that its sites have stated, and say what the noise will cost.
+"""Adapt a new run to the privacy budgets that its sites have stated.
+
+A site can limit the ε of differential privacy that all runs together spend on each of its rows. It then takes part only
+in *fits* (linear or additive models from sums), and adds noise to its sums. This module chooses the run's ε, and
+forecasts what the noise costs. It takes the numbers of rows from the *summaries* in which sites describe their data.
 
 This only spares the coordinator a run that would stall. Each site enforces its budget itself.
 """
@@ -55,6 +59,7 @@ class SiteBudgets:
 
     @property
     def _left(self) -> float:
+        """The smallest ε that any site has left."""
         return min(budget.left for budget in self._budgets.values())
 
     @property
@@ -72,13 +77,13 @@ class SiteBudgets:
                 hint="add `sources.model=additive`, or choose other `sites`",
             )
         epsilon = config.row_epsilon or max(self._left, MIN_ROW_EPSILON)
-        short = [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < epsilon]
-        if short:
-            remedy = (
-                f"use `row_epsilon={self._left:g}`" if self._left >= MIN_ROW_EPSILON else "ask for a larger --epsilon"
-            )
+        lacking = [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < epsilon]
+        if lacking:
+            remedy = "ask for a larger --epsilon"
+            if self._left >= MIN_ROW_EPSILON:
+                remedy = f"use `row_epsilon={self._left:g}`"
             raise WrongUsageError(
-                f"the run needs ε = {epsilon:g}, and less of the privacy budget is left at {listed(short)}",
+                f"the run needs ε = {epsilon:g}, and less of the privacy budget is left at {listed(lacking)}",
                 hint=f"{remedy}, or choose other `sites`",
             )
         agreed = min(budget.share_noise for budget in self._budgets.values())
@@ -87,6 +92,7 @@ class SiteBudgets:
 
     def notices(self, fit: NoisyFit, study: Study) -> Iterator[Notice]:
         """Yield what a fit spends, and what its noise costs. Raise FedbusError if it would fail."""
+        # This raises an error if the fit cannot take the study.
         fit.start(study)
         who = f"{fit.sharing} sites together add" if fit.sharing > 1 else "Each site adds"
         yield Notice(f"{who} noise for ε = {fit.epsilon:g}, in {len(fit.stages)} rounds. Only the last gets scores.")
@@ -95,17 +101,22 @@ class SiteBudgets:
             if after >= MIN_ROW_EPSILON:
                 yield Notice(f"After this run, a further one can have `row_epsilon={after:g}`.")
             else:
-                yield Notice("This run uses up a site's privacy budget. A smaller `row_epsilon` would keep some.", True)
+                yield Notice(
+                    "This run uses up a site's privacy budget. A smaller `row_epsilon` would keep some.",
+                    is_warning=True,
+                )
         if not self._rows:
-            yield Notice("No site has sent a summary, so the cost of the noise is unknown.", True)
+            yield Notice("No site has sent a summary, so the cost of the noise is unknown.", is_warning=True)
             return
         forecast = cost_in_words(fit, study, self._all_rows)
         if self._all_rows * (1 - HELD_OUT_SHARE) < fit.fewest_rows(study):
             raise WrongUsageError(forecast, hint="use fewer columns, a larger `row_epsilon`, or shared noise")
         yield Notice(f"About {forecast}.")
-        if exact_rows(fit, study, self._all_rows) < (usual := median(self._rows)):
+        usual = median(self._rows)
+        if exact_rows(fit, study, self._all_rows) < usual:
             yield Notice(
-                f"A site with {roughly(usual)} rows may do as well alone. Fewer columns need less noise.", True
+                f"A site with {roughly(usual)} rows may do as well alone. Fewer columns need less noise.",
+                is_warning=True,
             )
 
     def advice(self, dataset: DatasetManifest) -> Iterator[str]:
@@ -131,8 +142,10 @@ async def within_budgets(
     budgets = await SiteBudgets.of(states, objects)
     run = replace(run, config=budgets.settled(run.config))
     fit = noisy_fit_of(run.config)
-    base_model = fit and await _base_model(run, objects)
-    if not (fit and base_model):
+    if fit is None:
+        return run, []
+    base_model = await _base_model(run, objects)
+    if not base_model:
         return run, []
     return run, [*budgets.notices(fit, read_model(base_model).study)]
 

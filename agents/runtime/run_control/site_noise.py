@@ -1,4 +1,7 @@
-"""Ask the sites of a new run whether they need noise. ``site_budgets.py`` does the rest if they do."""
+"""Find out whether a new run needs noise for differential privacy, because it asks for that or a site has a budget.
+
+Every live start calls this. Only if the run needs noise does it load ``site_budgets.py``, which chooses how much.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Say what does not continue when a run at sites starts from the model of an earlier run."""
+"""Say what does not continue when a run at sites starts from the model of an earlier run.
+
+``fedbus run start --from`` prints these sentences. A *fit* is a model that is solved from sums. A site's model *alone*
+is the baseline that it trains only on its own data. A *withdrawn* site has asked that its data be used no longer.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Find the facts about a run's model and users on which its notices depend, in files or in the object store."""
+"""Collect the notices that an operator reads before a run starts: about its data, its storage and its protection.
+
+They depend on the size of the model and on the dataset, which this module looks up in files or in the object store.
+"""
 
 from __future__ import annotations
 
@@ -37,21 +40,22 @@ async def start_notices(
     config, sources = file.config, file.sources
     manifest = await _manifest_of(sources, objects) if config.has_graph else None
     if isinstance(sources, RunObjects):
-        if objects is None or (facts := await _stored_facts(objects, sources)) is None:
+        facts = None if objects is None else await _stored_facts(objects, sources)
+        if facts is None:
             return []
         parameters, dataset = facts
         has_edges, notices = dataset.has_edges, stored_data_notices(config, dataset)
     elif isinstance(sources, SiteSources):
         parameters, has_edges, notices = sources.manifest.trainable_count, False, []
         if sources.code:
-            notices += [DataNotice(text, True) for text in code_notices(config, read_source(sources.code))]
+            notices += [DataNotice(text, is_warning=True) for text in code_notices(config, read_source(sources.code))]
     else:
         files = sources.data if isinstance(sources, DataForModel) else sources
         has_edges, notices = bool(files.edges), data_notices(config, files)
         parameters = manifest.trainable_count if manifest else 0
     check_protected_start(config, parameters, has_edges=has_edges, max_upload=max_upload)
     if manifest:
-        notices += [DataNotice(text, True) for text in statistics_warnings(config, manifest)]
+        notices += [DataNotice(text, is_warning=True) for text in statistics_warnings(config, manifest)]
     if not is_simulated:
         notices += storage_notices(config, parameters, objects)
     return notices + protection_notices(config, parameters, is_simulated=is_simulated, earlier=file.earlier)
@@ -63,13 +67,15 @@ async def _manifest_of(sources: AnySources, objects: Objects | None) -> Artifact
         if isinstance(sources, RunSources | SiteSources):
             return load_manifest(sources.artifacts, verify=False)
         name = sources.artifacts if isinstance(sources, RunObjects) else sources.artifacts.name
-        if objects is not None and (ref := await objects.info(name)) is not None:
+        if objects is None:
+            return None
+        if ref := await objects.info(name):
             return ArtifactManifest.model_validate_json(await objects.get(ref))
     return None
 
 
 async def _stored_facts(objects: Objects, names: RunObjects) -> tuple[int, RunDataset] | None:
-    """Return the number of trainable parameters, and the dataset."""
+    """Return the number of trainable parameters, which are float32, and the dataset."""
     model, dataset = await objects.info(names.base_model), await objects.info(names.dataset)
     if model is None or dataset is None:
         return None

@@ -1,4 +1,4 @@
-"""Estimate how much a run adds to the broker's disk, and warn before its start if the disk is too small."""
+"""Tell the operator before a run starts if it will need much of the broker's disk, or more than is free."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ def stored_bytes(config: RunConfig, parameters: int) -> int:
 
     Events and the vectors that some strategies keep come on top.
     """
+    # Parameters are float32.
     model = 4 * parameters
     update = encoded_size(config.encoding, parameters)
     state = model if config.keeps_user_state else 0

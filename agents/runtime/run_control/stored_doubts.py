@@ -1,4 +1,8 @@
-"""Read from the bus why the score of a model may mean little."""
+"""Read from the bus why the score of a model may mean little.
+
+A *doubt* is a sentence that commands print beside a score or an exported model, such as a finding of the data check.
+The views word these sentences. This module reads the few events that they need, instead of following the whole run.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,10 @@ from fedbus.bus.schemas.subjects import filter_of
 async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:
     """Return ``model_doubts`` for a round, and the sites' doubts. The details of its evaluation may have expired."""
     stored = await bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number)))
-    evaluation, details = data if stored and isinstance(data := stored.event.data, ModelEvaluated) else None, None
+    evaluation = None
+    if stored and isinstance(stored.event.data, ModelEvaluated):
+        evaluation = stored.event.data
+    details = None
     if evaluation and evaluation.details:
         with suppress(FedbusError, ValueError):
             details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
@@ -32,6 +39,7 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[
 
 
 async def _latest_answer(bus: EventBus, run: str, site: str) -> RealUserView:
+    """Return the view of a site with what it reported about its data when it joined the run."""
     view = RealUserView(site)
     stored = await bus.find(filter_of(UserJoined, run=run, user=site))
     if stored and isinstance(stored.event.data, UserJoined):

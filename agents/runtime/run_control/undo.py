@@ -1,5 +1,8 @@
 """Undo what a run has learned from visitors: go back to a model, or take answers out of its class sums.
 
+An *answer* is an example that a visitor has labelled. With the strategy of class sums, the model is solved from sums
+over all answers, so the *part* of a recent round or visitor can be subtracted again.
+
 Both are requests for the next round, which end the open one. So they wait for no visitor, and a replay repeats them.
 """
 
@@ -94,7 +97,8 @@ class _Parts:
 
     def __init__(self, started: RunStarted, events: Sequence[Stored]) -> None:
         self._run = started.run
-        self.choice = choice = ModelChoice(started)
+        choice = ModelChoice(started)
+        self.choice = choice
         self._rounds_of = defaultdict[str, set[int]](set)
         for stored in events:
             data = stored.event.data
@@ -102,10 +106,13 @@ class _Parts:
             if isinstance(data, UpdateSubmitted):
                 self._rounds_of[data.client].add(data.round)
         self._removable = choice.removable()
-        if any(choice.planned in rounds for rounds in self._rounds_of.values()):
+        """For each round that can be taken out, the visitors whose answers are out already."""
+        open_round_has_answers = any(choice.planned in rounds for rounds in self._rounds_of.values())
+        if open_round_has_answers:
             self._removable.setdefault(choice.planned, frozenset())
         head = choice.models[choice.newest].head
         self._first = max(1, head.first_removable if head else 0)
+        """The oldest round whose sums the run still keeps apart from the total."""
 
     def check_round(self, number: int) -> None:
         """Raise RoundRefusedError unless the answers of this round can be taken out."""
@@ -144,6 +151,7 @@ async def _read_parts(bus: EventBus, started: RunStarted) -> _Parts:
 
 
 async def _open_visitor_run(bus: EventBus, run: str) -> RunStarted:
+    """Return the start of a run. Raise RoundRefusedError if it has no visitors, or has ended."""
     started = await find_run(bus, run)
     hint = f"start another run: fedbus run start --from {run} --round N"
     if started.config.has_class_sums:
@@ -164,7 +172,8 @@ async def _keep_sums(bus: EventBus, started: RunStarted, number: int) -> None:
     """Keep the class sums with which the dispatcher will continue from a round's model."""
     choice = (await _read_parts(bus, started)).choice
     model = choice.models.get(number)
-    if model and (sums := choice.models[choice.round_of(model.weights)].sums):
+    sums = choice.models[choice.round_of(model.weights)].sums if model else None
+    if sums:
         with contextlib.suppress(ObjectMissingError):
             await _keep(bus, sums)
             return
@@ -177,6 +186,7 @@ async def _keep_sums(bus: EventBus, started: RunStarted, number: int) -> None:
 async def _request_next_round(
     bus: EventBus, run: str, *, base_model: Ref | None = None, without: Removal | None = None
 ) -> int:
+    """Publish the request for the first round that is not planned yet, and return its number."""
     for _ in range(ATTEMPTS):
         number = 1 + len(await events_so_far(bus, run, RoundPlanned))
         await check_round(bus, run, number)

@@ -1,4 +1,7 @@
-"""Read the setting `sources.classes`, which names the classes of a new head."""
+"""Read the setting `sources.classes`, which names the classes of a new head.
+
+A run with visitors has no data that could name its classes, so the operator lists them.
+"""
 
 from __future__ import annotations
 
@@ -11,22 +14,22 @@ from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
 from fedbus.data.class_descriptions import DescribedClasses, classes_in_json, read_classes
 
 
-def given_classes(given: Sequence[str], folder: Path) -> DescribedClasses:
+def given_classes(entries: Sequence[str], folder: Path) -> DescribedClasses:
     """Return the classes in a list, in one text with commas, in a JSON object, or in a file of ``folder``.
 
     Raises:
         FedbusError: there are too few or too many, or a name or a description cannot be used.
     """
-    if len(given) != 1:
-        return _listed(given)
-    (text,) = given
+    if len(entries) != 1:
+        return _listed(entries)
+    (text,) = entries
     if "," not in text and os.path.isfile(folder / text):
         return read_classes(folder / text)
     return classes_in_json(text, "`sources.classes`") or _listed(text.split(","))
 
 
-def _listed(given: Sequence[str]) -> DescribedClasses:
-    names = tuple(name.strip() for name in given if name.strip())
+def _listed(entries: Sequence[str]) -> DescribedClasses:
+    names = tuple(name.strip() for name in entries if name.strip())
     are_different = len({name.casefold() for name in names}) == len(names)
     if not (are_different and 2 <= len(names) <= MAX_CLASSES and max(map(len, names)) <= MAX_CLASS_NAME):
         raise WrongUsageError(

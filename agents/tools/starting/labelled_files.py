@@ -1,6 +1,7 @@
 """Read the held-out or trusted examples of a run with visitors.
 
-Such a run has none of the options of ``data prepare``, so messages say what to change in the file.
+The operator names these files, to measure the model or to start it from. They are converted as ``fedbus data prepare``
+would. But a run has none of that command's options, so advice that names one is replaced by what to change in the file.
 """
 
 from __future__ import annotations
@@ -47,7 +48,8 @@ def read_labelled(path: Path, preparation: Preparation, model: ModelFacts, liste
                 error.__notes__ = [error.hint]
             raise
     dataset = data.datasets[-1]
-    if skipped := [f"{each.source} ({each.reason})" for each in dataset.manifest.skipped]:
+    skipped = [f"{entry.source} ({entry.reason})" for entry in dataset.manifest.skipped]
+    if skipped:
         notes.append(f"skipped {count_of(len(skipped), 'example')}: {some_of(skipped)}")
     for line in filter(None, map(_without_options, (*data.notes, *notes))):
         listener.note(_naming(path, line))
@@ -69,6 +71,7 @@ def _with_text_columns(path: Path, preparation: Preparation, classes: Sequence[s
 
 
 def _naming(path: Path, line: str) -> str:
+    """Begin a line with the file that it is about, unless it does so already."""
     is_named = line.startswith((f"{path} ", f"{path}:", f"{path.name} ", f"cannot read {path}"))
     return line if is_named else f"{path}: {line}"
 
@@ -84,6 +87,7 @@ def _instead_of_options(advice: str) -> str:
 
 
 def _usual_form(model: ModelFacts) -> str:
+    """Return the general advice: the form of a file that needs no option."""
     if isinstance(model, TextClassifierSpec):
         return TWO_COLUMNS
     if isinstance(model, ImageSpec):

@@ -38,7 +38,8 @@ def photo_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | Non
     photos = read_source(source, options) if source.is_dir() else None
     if not isinstance(photos, list):
         return None
-    return classes if len(classes := labels_in(photos)) > 1 else ()
+    classes = labels_in(photos)
+    return classes if len(classes) > 1 else ()
 
 
 def prepare_raw(
@@ -67,8 +68,7 @@ def _build_for(preparation: Preparation, model: str, listener: PreparationListen
     """Return the artifacts of a pretrained model for the photos or texts of a source."""
     source = preparation.source
     assert isinstance(source, Path)
-    if "/" not in model and not Path(model).exists() and (near := get_close_matches(model.lower(), FITS, n=1)):
-        raise PreparationError(f"there is no model {model!r} for these data", hint=f"did you mean {near[0]}?")
+    _refuse_misspelt_fit(model)
     if _has_photos(source):
         classes = photo_classes(source, preparation) if has_labels else None
         has_texts = False
@@ -82,6 +82,14 @@ def _build_for(preparation: Preparation, model: str, listener: PreparationListen
         artifacts = build_pretrained(model, classes or None, report=listener.note, stage=stage, takes_texts=has_texts)
     check_input(model, artifacts, has_texts=has_texts)
     return artifacts
+
+
+def _refuse_misspelt_fit(model: str) -> None:
+    """Refuse a name such as "Linear", which would otherwise be looked up on the hub."""
+    if "/" in model or Path(model).exists():
+        return
+    if near := get_close_matches(model.lower(), FITS, n=1):
+        raise PreparationError(f"there is no model {model!r} for these data", hint=f"did you mean {near[0]}?")
 
 
 def _has_photos(source: Path) -> bool:
@@ -105,7 +113,10 @@ def _text_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | Non
 def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
     """Raise PreparationError if photos have no labels, and the run lacks a labeller or a model that names classes."""
     has_labeller = labelling.provider != "truth"
-    if dataset.image is not None and not (dataset.classes if has_labeller else labels_in(dataset.images)):
+    if dataset.image is None:
+        return
+    classes = dataset.classes if has_labeller else labels_in(dataset.images)
+    if not classes:
         raise PreparationError(
             f"the photos of {dataset.name} have no labels",
             hint=f"use a folder for each class, or both `sources.model={DEFAULT_MODEL}` and "
@@ -124,4 +135,5 @@ def label_held_out(folder: Path, labelling: LabellingSpec, listener: Preparation
     )
     if labelled < total:
         line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
-        listener.note(f"{line} ({why})" if (why := why_unlabelled(labelling, settings)) else line)
+        reason = why_unlabelled(labelling, settings)
+        listener.note(f"{line} ({reason})" if reason else line)

@@ -1,0 +1,25 @@
+"""Limit how many writes to the object store the start of a run makes at a time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from fedbus.bus.process.tasks import gather_or_cancel
+
+T = TypeVar("T")
+R = TypeVar("R")
+_PARALLEL_WRITES = 16
+"""Most groups of users whose examples are stored, or users whose images get a patch, at the same time."""
+
+
+async def in_parallel(work: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
+    """Return the results of ``work`` in the order of ``items``, with at most ``_PARALLEL_WRITES`` running at a time."""
+    slots = asyncio.Semaphore(_PARALLEL_WRITES)
+
+    async def run(item: T) -> R:
+        async with slots:
+            return await work(item)
+
+    return await gather_or_cancel(map(run, items))

@@ -1,0 +1,60 @@
+"""Describe the output folder of a data preparation.
+
+It is a single dataset, or it has two: ``users`` to train on, and ``held_out`` for evaluation. A later preparation into
+the same folder can change from one layout to the other.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedbus.data.dataset import HELD_OUT, USERS, Dataset, DatasetManifest, remove_dataset
+from fedbus.data.image_format import ImageFormat
+from fedbus.data.preparing.options import Preparation
+from fedbus.data.tables.table import Table
+
+
+@dataclass(frozen=True)
+class PreparedData:
+    """Datasets that were written: that of the users, followed by the held-out one if there is one.
+
+    `notes` are plain sentences about what was guessed, merged, skipped or left out. `suitable` is the format with
+    `Preparation.for_new_model`, if the images lost colours or pixels without it.
+    """
+
+    folders: tuple[Path, ...]
+    manifests: tuple[DatasetManifest, ...]
+    notes: tuple[str, ...]
+    suitable: ImageFormat | None = None
+
+    @property
+    def datasets(self) -> tuple[Dataset, ...]:
+        """The datasets, opened."""
+        return tuple(map(Dataset, self.folders, self.manifests))
+
+
+def dataset_folders(out: Path, *, both: bool) -> tuple[Path, ...]:
+    """Return the folder of a single dataset, or with `both` those for the users and for evaluation."""
+    return (out / USERS, out / HELD_OUT) if both else (out,)
+
+
+def remove_other_layout(out: Path, *, both: bool) -> tuple[str, ...]:
+    """Remove the datasets of an earlier call with `held_out` if this one had none, or the reverse. Return notes."""
+    notes = []
+    for folder in dataset_folders(out, both=not both):
+        if remove_dataset(folder):
+            notes.append(f"removed the earlier dataset in {folder}")
+            # The folder may contain other files.
+            with suppress(OSError):
+                folder.rmdir()
+    return tuple(notes)
+
+
+def dataset_name(request: Preparation) -> str:
+    """Return the name that the datasets get: the requested one, or that of their source."""
+    if request.name:
+        return request.name
+    source = request.source
+    return Path(source.source if isinstance(source, Table) else source).absolute().name
