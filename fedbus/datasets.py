@@ -1,4 +1,8 @@
-"""Prepare data for runs: ``fedbus.prepare``."""
+"""Prepare data for runs: ``fedbus.prepare``.
+
+This is the Python form of ``fedbus data prepare``. Its arguments are generated from the same declarations as the
+command's options. It returns a ``Dataset``, which prints what was understood and can be passed as ``data=``.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +30,8 @@ from fedbus.data.wording import some_of
 
 _SHOWN_NAMES = 12
 """Number of classes, and of columns that were left out, that are printed by name. ``Dataset.summary`` has more."""
+_SHOWN_SKIPPED = 3
+"""Most skipped rows or files that are listed. Of more, the line has their number and one example."""
 _INDENT = 10
 """Characters before the text of a printed line. The first line of each part has its name there."""
 _OPTIONS = {
@@ -134,28 +140,39 @@ def prepare(
     """
     if unknown := options.keys() - _OPTIONS.keys():
         raise TypeError(f"prepare() got an unexpected keyword argument {min(unknown)!r}")
+    # A text names the column with the users. Anything else is the user of each example.
     owners = None if isinstance(options.get("user"), str) else options.pop("user", None)
-    options |= {name: [text] for name, text in options.items() if _OPTIONS[name].is_repeated and isinstance(text, str)}
-    given: dict[str, Any] = {
-        _OPTIONS[name].field_name: Path(value) if _OPTIONS[name].is_path else value
-        for name, value in options.items()
-        if value is not None
-    }
+    passed_on = _as_fields(options)
+    if isinstance(like, Dataset):
+        like = like.folder / USERS
     folder = Path(out) if out is not None else _temporary.enter_context(temporary_folder("data"))
     request = Preparation(
         _source(source),
         folder,
-        like=like.folder / USERS if isinstance(like, Dataset) else None if like is None else Path(like),
+        like=None if like is None else Path(like),
         held_out=_source(held_out),
         default_share=HELD_OUT_SHARE,
         for_new_model=True,
-        **given,
+        **passed_on,
     )
     prepared = prepare_data(with_tables(request, owners))
     users, evaluated = prepared.datasets
     for finding in users.manifest.findings:
         logging.getLogger("fedbus").warning(_in_python(finding))
     return Dataset(folder, summarise(users.manifest.name, users, evaluated, prepared.notes))
+
+
+def _as_fields(options: dict[str, Any]) -> dict[str, Any]:
+    """Return arguments of ``prepare`` with the names and the types of the fields of ``Preparation``."""
+    fields = {}
+    for name, value in options.items():
+        if value is None:
+            continue
+        option = _OPTIONS[name]
+        if option.is_repeated and isinstance(value, str):
+            value = [value]
+        fields[option.field_name] = Path(value) if option.is_path else value
+    return fields
 
 
 def _source(source: object) -> Any:
@@ -182,10 +199,10 @@ def _lines(summary: DataSummary) -> Iterator[str]:
         )
     if summary.skipped:
         reasons = [f"{skipped.source} ({skipped.reason})" for skipped in summary.skipped]
-        yield _line(
-            "skipped",
-            some_of(reasons, 3) if summary.skipped_count < 4 else f"{summary.skipped_count:,}, such as {reasons[0]}",
-        )
+        if summary.skipped_count <= _SHOWN_SKIPPED:
+            yield _line("skipped", some_of(reasons, _SHOWN_SKIPPED))
+        else:
+            yield _line("skipped", f"{summary.skipped_count:,}, such as {reasons[0]}")
     for number, note in enumerate(summary.notes):
         yield _line("notes" if number == 0 else "", note)
     for finding in summary.findings:
@@ -197,10 +214,16 @@ def _in_python(finding: Finding) -> str:
     arguments: dict[str, Any] = {}
     options = {option.flag: option for option in options_of(Preparation).values()}
     words = iter(finding.options)
-    for option in (options[flag] for flag in words):
+    for flag in words:
+        option = options[flag]
+        # Each flag but a switch is followed by its value.
         value: Any = True if option.value_type is bool else next(words)
-        value = float(value) if option.name == "held_out" else value
-        arguments[option.name] = [*arguments.get(option.name, ()), value] if option.is_repeated else value
+        if option.name == "held_out":
+            value = float(value)
+        if option.is_repeated:
+            arguments.setdefault(option.name, []).append(value)
+        else:
+            arguments[option.name] = value
     call = ", ".join(f"{name}={value!r}" for name, value in arguments.items())
     return escaped(f"{finding} (in Python: {call})" if call else str(finding))
 

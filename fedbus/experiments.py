@@ -1,9 +1,13 @@
-"""Simulate many runs and summarise their results: sweeps, comparisons of two methods, and cross-validation."""
+"""Offer experiments to Python programs: ``fedbus.sweep``, ``fedbus.compare`` and ``fedbus.cross_validate``.
+
+Each plans many runs, simulates them, and returns an object with tables and a figure. The work is done in
+``agents/tools/experiments``, which the commands of the same names use too.
+"""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
@@ -28,10 +32,8 @@ from fedbus.agents.tools.experiments.results import SweepResults, text_table, wr
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of, with_changes
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.agents.tools.starting.request import (
-    PreparationListener,
-)
 from fedbus.bus.process.files import temporary_folder
 from fedbus.results import RunFailedError
 from fedbus.run_settings import Settings, log_doubts, prepared_run, request_of, warn_of
@@ -85,10 +87,13 @@ class Sweep(_Experiment):
     """
 
     def __init__(self, results: SweepResults, problems: Mapping[str, str], metric: Metrics = None) -> None:
-        self._results, planned = results, results.sweep
+        planned = results.sweep
+        self._results = results
         self._results = self._showing(metric)
         scores = [results.finished(entry) for entry in planned.entries]
-        self._plotted = of_sweep([each.name for each in planned.dimensions], planned.columns, planned.entries, scores)
+        self._plotted = of_sweep(
+            [dimension.name for dimension in planned.dimensions], planned.columns, planned.entries, scores
+        )
         self.digest = results.digest
         self.problems = dict(problems)
 
@@ -134,6 +139,7 @@ class Sweep(_Experiment):
         return write_tables(self._showing(metric), Path(folder))
 
     def _showing(self, metric: Metrics) -> SweepResults:
+        """Return the results with these metrics in their tables. Raise FedbusError if the runs lack one."""
         results = self._results
         if not (measures := measures_of(metric)):
             return results
@@ -155,13 +161,18 @@ class Comparison(_Experiment):
     def __init__(
         self, comparison: comparisons.MethodComparison, problems: Mapping[str, str] = MappingProxyType({})
     ) -> None:
-        self._comparison, self._plotted = comparison, Plotted({"": comparison.methods})
+        self._comparison = comparison
+        self._plotted = Plotted({"": comparison.methods})
         difference = comparison.difference
-        self.verdict, self.notes, self.problems = comparison.verdict, comparison.notes, dict(problems)
+        self.verdict = comparison.verdict
+        self.notes = comparison.notes
+        self.problems = dict(problems)
         if problems:
             # Without the seeds with which a method diverges, it looks better than it is.
             self.notes.append(f"{number_of(len(problems), 'runs')} failed. The result has only the other seeds.")
-        self.mean, self.low, self.high = difference.mean, difference.low, difference.high
+        self.mean = difference.mean
+        self.low = difference.low
+        self.high = difference.high
 
     def __repr__(self) -> str:
         return f"<Comparison: {self.verdict}>"
@@ -185,10 +196,12 @@ class CrossValidation(_Experiment):
 
     def __init__(self, results: FoldResults, problems: Mapping[str, str]) -> None:
         if (spread := results.spread) is None:
-            raise RunFailedError("; a run failed: ".join(["no fold has the metric", *problems.values()][:2]))
+            raise _without_result("no fold has the metric", problems.values())
         self._plotted = Plotted({"": results.methods}, "folds")
-        self._results, self.problems = results, dict(problems)
-        self.mean, self.deviation = spread.mean, spread.deviation
+        self._results = results
+        self.problems = dict(problems)
+        self.mean = spread.mean
+        self.deviation = spread.deviation
 
     def __repr__(self) -> str:
         return f"<CrossValidation: {'; '.join(self._results.summaries)}>"
@@ -240,7 +253,8 @@ def sweep(
     """
     if config is not None and (settings or data is not None or model is not None):
         raise TypeError("pass a config or settings, not both")
-    preparer, changes = RunPreparer(PreparationListener(watch or _ignore)), {"metric": metric, CENTRAL: central}
+    preparer = RunPreparer(PreparationListener(watch or _ignore))
+    changes = {"metric": metric, CENTRAL: central}
     if isinstance(config, str | os.PathLike):
         planned = read_sweep_file(Path(config), short=short, preparer=preparer, changes=changes)
     else:
@@ -299,7 +313,8 @@ def compare(
         FedbusError: Data or model are missing.
     """
     options = _shared(settings, data, model)
-    methods, first = (_changes(a), _changes(b)), options.pop("seed", None)
+    methods = (_changes(a), _changes(b))
+    first = options.pop("seed", None)
     planned = comparisons.plan_comparison(
         methods,
         options,
@@ -312,7 +327,7 @@ def compare(
     progress = simulate_all(planned.runs, out, workers, watch, planned.earlier_folders, cluster)
     result = replace(planned, scores=progress.scores, detect=detect)
     if not result.pairs:
-        raise RunFailedError("; a run failed: ".join([result.why_no_pairs, *progress.problems.values()][:2]))
+        raise _without_result(result.why_no_pairs, progress.problems.values())
     return Comparison(result, progress.problems_by_name)
 
 
@@ -353,10 +368,8 @@ def cross_validate(
         RunFailedError: All runs failed.
         FedbusError: A setting is invalid, the data name no users or too few, or only one user has some class.
     """
-    wanted, speed = (
-        measures_of(metric),
-        Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings}),
-    )
+    wanted = measures_of(metric)
+    speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
     with prepared_run(config, settings, data, model) as file, temporary_folder("folds") as folder:
         planned = plan_folds(file, folds, folder, speed=speed, central=central)
         choose_measure(wanted or [FINAL], [runs_of(planned)], watch or _ignore)
@@ -380,7 +393,8 @@ def simulate_all(
     warn_of(notices_of(runs), depth=2)
     log_doubts(findings_of(runs))
     progress = ExperimentProgress(runs)
-    with temporary_folder("experiment") if out is None else nullcontext(Path(out)) as folder:
+    recordings_folder = temporary_folder("experiment") if out is None else nullcontext(Path(out))
+    with recordings_folder as folder:
         for step in simulate_runs(runs, RunRecordings(folder / RUNS, *earlier), workers, cluster=cluster):
             progress.apply(step)
             if watch is not None and isinstance(step, RunDone):
@@ -388,6 +402,12 @@ def simulate_all(
     if progress.problems and not progress.scores:
         raise RunFailedError(f"all runs failed; the first one: {next(iter(progress.problems.values()))}")
     return progress
+
+
+def _without_result(reason: str, problems: Iterable[str]) -> RunFailedError:
+    """Return the error for an experiment that has no result, with the problem of its first failed run."""
+    problem = next(iter(problems), None)
+    return RunFailedError(reason if problem is None else f"{reason}; a run failed: {problem}")
 
 
 def _shared(settings: Mapping[str, Any], data: Data, model: Artifacts) -> dict[str, Any]:
@@ -416,4 +436,6 @@ def _with_names(settings: Any) -> Any:
         return settings.tolist()
     if isinstance(settings, Mapping):
         return {name: _with_names(value) for name, value in settings.items()}
-    return [_with_names(value) for value in settings] if isinstance(settings, list | tuple) else settings
+    if isinstance(settings, list | tuple):
+        return [_with_names(value) for value in settings]
+    return settings

@@ -27,10 +27,14 @@ MOVED = dict(line.split() for line in _LINES if not line.startswith("#"))
 
 def new_name(old: str) -> str:
     """Return the current full name of a module. ``old`` is any of its names, with or without the prefix ``fedbus.``."""
-    name = prefix = old.removeprefix("fedbus.")
+    name = old.removeprefix("fedbus.")
+    prefix = name
     while prefix and prefix not in MOVED:
         prefix = prefix.rpartition(".")[0]
-    return new_name(MOVED[prefix] + name.removeprefix(prefix)) if prefix else f"fedbus.{name}"
+    if not prefix:
+        return f"fedbus.{name}"
+    # The successor may have moved again.
+    return new_name(MOVED[prefix] + name.removeprefix(prefix))
 
 
 class _OldNameLoader(InspectLoader):

@@ -68,8 +68,10 @@ class Recording:
     def _note_details(self, *, every_round: bool) -> None:
         """Give the view the results by class of all rounds, or of those whose events lack the means over them."""
         for number, data in self.view.evaluations.items():
-            content = data.details and self._recorded.objects.get(data.details.sha256)
-            if content and number not in self.view.by_class and (every_round or data.updated.recall is None):
+            is_wanted = every_round or data.updated.recall is None
+            if not is_wanted or data.details is None or number in self.view.by_class:
+                continue
+            if content := self._recorded.objects.get(data.details.sha256):
                 self.view.note_details(number, EvaluationDetails.model_validate_json(content))
 
     @property
@@ -161,4 +163,6 @@ def replay(recorded: Recording | str | os.PathLike[str]) -> Replay:
     Raises:
         FedbusError: The file is missing or damaged, or lacks objects that the replay needs.
     """
-    return (recorded if isinstance(recorded, Recording) else load_recording(recorded)).replay()
+    if not isinstance(recorded, Recording):
+        recorded = load_recording(recorded)
+    return recorded.replay()

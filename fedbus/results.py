@@ -1,4 +1,4 @@
-"""Events and reports, which running and recorded runs have in common."""
+"""Define the public forms in which a Python program gets a run's results, be it live, simulated or recorded."""
 
 from __future__ import annotations
 
@@ -56,18 +56,26 @@ class Report(report.RunReport):
     """The content of ``report.json`` as typed fields. Notebooks display it as a table."""
 
     def __repr__(self) -> str:
-        metric, value = self.metric, self.metric.of(self.final)
+        metric = self.metric
+        value = self.metric.of(self.final)
         doubts = "".join(f"warning: {escaped(line)}\n" for line in self.warnings)
         return f"{doubts}<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
 
-    def _repr_html_(self) -> str:
+    def _caption(self) -> str:
+        """Return the line above the table: warnings, how the run has ended, its best round and its privacy."""
+        doubts = "".join(f"Warning: {line}. " for line in self.warnings)
         reason = f" ({self.reason})" if self.reason else ""
-        best = f"; {text}" if (text := best_in_words(self)) else ""
-        caption = f"{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all{best}"
-        caption = "".join(f"Warning: {line}. " for line in self.warnings) + caption
+        parts = [f"{doubts}{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all"]
+        if best := best_in_words(self):
+            parts.append(best)
         if self.privacy is not None:
-            caption = f"{caption}; {self.privacy.line}. {' '.join(self.privacy.notes)}"
-        if lines := [f"{label}: {line}" for label, line in visitor_lines(self.visitors).items()]:
+            parts.append(f"{self.privacy.line}. {' '.join(self.privacy.notes)}")
+        return "; ".join(parts)
+
+    def _repr_html_(self) -> str:
+        caption = self._caption()
+        lines = [f"{label}: {line}" for label, line in visitor_lines(self.visitors).items()]
+        if lines:
             return as_html(pooled_table(self)._replace(caption="; ".join([caption, *lines])))
         if self.real_users:
             return as_html(pooled_table(self)._replace(caption=caption)) + as_html(real_users_table(self))

@@ -1,4 +1,8 @@
-"""Start runs on a running fedbus, follow them, and read their reports."""
+"""Connect a Python program to a running fedbus.
+
+``local`` and ``connect`` open a ``Fedbus``, which starts runs. Each ``Run`` follows its events in a background task
+until the connection's block ends, so that its view is always current.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +19,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import BrokerDiscovery, dashboard_url
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.from_run import successor_of
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
 from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
@@ -117,16 +122,13 @@ class Fedbus:
         """
         if from_run and (data is not None or model is not None):
             raise TypeError("start() takes data and model with single settings, not with a whole config or from_run")
-        chosen, run = config_or_settings(config, settings), valid_token(name or new_run_name())
+        chosen = config_or_settings(config, settings)
+        run = valid_token(name or new_run_name())
         with contextlib.ExitStack() as files:
             if from_run:
                 if not isinstance(chosen, Mapping):
                     raise TypeError("start() takes from_run with single settings, not with a whole config")
-                before = await find_run(self._bus, from_run.name if isinstance(from_run, Run) else from_run)
-                successor = await successor_of(self._bus, before, from_round, chosen)
-                for note in successor.notes:
-                    log.warning("%s: %s", run, note)
-                file = successor.file
+                file = await self._successor(run, from_run, from_round, chosen)
             elif from_round is not None:
                 raise TypeError("start() takes from_round only with from_run")
             else:
@@ -137,10 +139,20 @@ class Fedbus:
 
                 prepared = prepared_run(chosen, {}, data, model, find_sites)
                 file = await asyncio.to_thread(lambda: files.enter_context(prepared))
-            file, on_noise = await with_needed_noise(self._bus, file)
-            warn_of(on_noise + await start_notices(file, self._bus.objects))
+            file, noise_notices = await with_needed_noise(self._bus, file)
+            warn_of(noise_notices + await start_notices(file, self._bus.objects))
             await begin_run(self._bus, run, file.config, file.sources, first_round=go)
         return await self.get_run(run)
+
+    async def _successor(
+        self, run: str, from_run: str | Run, from_round: int | Literal["best"] | None, changes: Mapping[str, Any]
+    ) -> PreparedRun:
+        """Prepare a run that starts from a model of an earlier one, and log what it does not take over."""
+        earlier = await find_run(self._bus, from_run.name if isinstance(from_run, Run) else from_run)
+        successor = await successor_of(self._bus, earlier, from_round, changes)
+        for note in successor.notes:
+            log.warning("%s: %s", run, note)
+        return successor.file
 
     async def get_run(self, name: str) -> Run:
         """Return the run with this name, whether it is running or has ended.
@@ -200,8 +212,7 @@ class Run:
         async with self._bus.follow(events_of(self.name), after=after) as items:
             async for item in items:
                 if isinstance(item, Stored):
-                    sequence = item.sequence
-                    await self._until(lambda sequence=sequence: self._last_read >= sequence)  # type: ignore[misc]
+                    await self._until_read(item.sequence)
                     yield public_event(item)
                     if isinstance(item.event.data, RunFinished):
                         return
@@ -261,6 +272,7 @@ class Run:
         return load_recording(path)
 
     async def _follow(self) -> None:
+        """Fold the run's events into ``view`` until it has ended, and wake those who wait for a change."""
         try:
             async with self._bus.follow(events_of(self.name)) as items:
                 async for item in items:
@@ -268,8 +280,9 @@ class Run:
                         if isinstance(item, Stored):
                             self.view.fold(item)
                             self._last_read = item.sequence
-                        # An item that is not an event follows the last event that existed at the start.
-                        self._is_current |= not isinstance(item, Stored)
+                        else:
+                            # This item follows the last event that existed at the start.
+                            self._is_current = True
                         self._changed.notify_all()
                     # The last evaluation can follow the end of a cancelled run.
                     if self.view.finished is not None and self._is_current:
@@ -279,7 +292,11 @@ class Run:
             async with self._changed:
                 self._changed.notify_all()
 
+    async def _until_read(self, sequence: int) -> None:
+        await self._until(lambda: self._last_read >= sequence)
+
     async def _until(self, holds: Callable[[], bool]) -> None:
+        """Wait for a condition on the view. Raise DisconnectedError if the run is no longer followed."""
         async with self._changed:
             await self._changed.wait_for(lambda: holds() or self._is_disconnected)
         if not holds():
@@ -328,9 +345,11 @@ async def connect(url: str | None = None) -> AsyncIterator[Fedbus]:
 
 
 @contextlib.asynccontextmanager
-async def joined(settings: BusSettings | Callable[[], BusSettings], known: Mapping[str, str]) -> AsyncIterator[Fedbus]:
-    """Open a session at this broker. ``known`` holds environment variables that describe its gateway."""
-    dashboard = dashboard_url(known) if known.get("FEDBUS_GATEWAY_URL") else ""
+async def joined(
+    settings: BusSettings | Callable[[], BusSettings], variables: Mapping[str, str]
+) -> AsyncIterator[Fedbus]:
+    """Open a session at this broker. ``variables`` holds environment variables that describe its gateway."""
+    dashboard = dashboard_url(variables) if variables.get("FEDBUS_GATEWAY_URL") else ""
     async with Bus.connect(settings, name="program", wait_s=CONNECT_S) as bus:
         try:
             async with asyncio.TaskGroup() as group:

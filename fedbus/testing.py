@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
-from math import inf
+from math import ceil, inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -89,14 +89,12 @@ class Trial(Simulation):
         Raises:
             ValueError: The event type is unknown.
         """
-        known = {event.TYPE for event in payloads()}
-        if type not in known:
-            raise ValueError(f"unknown event type {type!r}; choose from {', '.join(sorted(known))}")
-        return [
-            event
-            for event in self.events()
-            if event.type == type and all(getattr(event.data, name) == value for name, value in fields.items())
-        ]
+        _check_event_type(type)
+
+        def has_values(event: Event) -> bool:
+            return all(getattr(event.data, name) == value for name, value in fields.items())
+
+        return list(filter(has_values, (event for event in self.events() if event.type == type)))
 
     def one(self, type: str, **fields: Any) -> Event:
         """Return the only event of a type whose data have these values.
@@ -150,7 +148,8 @@ def simulate(
     with prepared_run(config, settings, data, model) as file:
         if not isinstance(file.sources, RunSources):
             raise SimulationRefusedError("a simulation needs data and model from files", hint="replace [objects]")
-        restarts, faulty = list[Restart](), list[DeviceFault]()
+        restarts: list[Restart] = []
+        faulty: list[DeviceFault] = []
         for fault in faults:
             _check_names(fault, file.config)
             if isinstance(fault, Restart):
@@ -174,6 +173,12 @@ def simulate(
     return Trial(simulated, has_updates=True)
 
 
+def _check_event_type(name: str) -> None:
+    event_types = {event.TYPE for event in payloads()}
+    if name not in event_types:
+        raise ValueError(f"unknown event type {name!r}; choose from {', '.join(sorted(event_types))}")
+
+
 def _check_names(fault: Fault, config: RunConfig) -> None:
     """Raise ValueError if the run cannot have the user or the round of a fault."""
     name = _FUNCTIONS[type(fault)]
@@ -190,7 +195,8 @@ def _check_names(fault: Fault, config: RunConfig) -> None:
 
 def _check_effects(faults: Iterable[Fault], simulated: SimulatedBus) -> None:
     """Raise ValueError if a fault had no effect, because a test would then pass without testing it."""
-    events, finished = simulated.bus.log.without_envelopes(), simulated.finished
+    events = simulated.bus.log.without_envelopes()
+    finished = simulated.finished
     seconds = (events[-1].time - events[0].time).total_seconds()
     for fault in faults:
         if reason := _why_no_effect(fault, events, seconds):
@@ -208,7 +214,9 @@ def _why_no_effect(fault: Fault, events: Sequence[Stored], seconds: float) -> st
     tasks = (stored.event.data for stored in events if isinstance(stored.event.data, TaskAssigned))
     if not any(task.user == fault.user and number in (None, task.round) for task in tasks):
         return f"{fault.user} had no task{where}"
-    return "the run had ended before" if isinstance(fault, Offline) and fault.from_s >= seconds else ""
+    if isinstance(fault, Offline) and fault.from_s >= seconds:
+        return "the run had ended before"
+    return ""
 
 
 @cache
@@ -217,7 +225,8 @@ def _some_examples(folder: Path, most: int) -> Path:
     dataset = load_dataset(folder)
     if len(dataset) <= most:
         return folder
-    chosen = slice(None, None, -(-len(dataset) // most))
+    step = ceil(len(dataset) / most)
+    chosen = slice(None, None, step)
     copy = Path(tempfile.mkdtemp(prefix="fedbus-testing-"))
     atexit.register(shutil.rmtree, copy, ignore_errors=True)
     write_dataset(copy, dataset.manifest, dataset.manifest.images[chosen], dataset.examples[chosen])
@@ -269,6 +278,5 @@ def crash(agent: Agent, *, after: str, round: int | None = None) -> Fault:
     """
     if agent not in AGENTS:
         raise ValueError(f"{agent!r} cannot crash; choose from {', '.join(AGENTS)}")
-    if after not in (known := {event.TYPE for event in payloads()}):
-        raise ValueError(f"unknown event type {after!r}; choose from {', '.join(sorted(known))}")
+    _check_event_type(after)
     return Restart(agent, after, round)

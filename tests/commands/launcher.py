@@ -17,7 +17,7 @@ import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
-from fedbus.agents.tools.system import fork_server, local_system, processes
+from fedbus.agents.tools.system import fork_server, launching, local_system, processes
 from fedbus.bus.process.tasks import background
 
 
@@ -37,13 +37,13 @@ class ConnectedServer:
 
 
 @contextlib.asynccontextmanager
-async def launcher_on(connection: socket.socket) -> AsyncIterator[processes.Launcher]:
+async def launcher_on(connection: socket.socket) -> AsyncIterator[launching.Launcher]:
     """Yield a launcher that uses the fork server at the other end of the connection."""
     server = ConnectedServer(*await asyncio.open_unix_connection(sock=connection))
-    client = processes._ForkServer(server)
+    client = launching._ForkServer(server)
     with contextlib.closing(server.stdin):
         async with background(client.listen()):
-            yield processes.Launcher(client)
+            yield launching.Launcher(client)
 
 
 def serve(connection: socket.socket) -> None:
@@ -62,7 +62,7 @@ def fork_the_next_server() -> None:
     if os.fork() == 0:
         ours.close()
         os.setsid()
-        processes.die_with_parent()
+        launching.die_with_parent()
         serve(theirs)
         os._exit(0)
     theirs.close()

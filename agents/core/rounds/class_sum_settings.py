@@ -61,7 +61,8 @@ def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
     """Yield the reason and the remedy for each setting that cannot work with class sums."""
     if not config.has_class_sums:
         return
-    bounded, once = "each example has the length 1", "each example counts once"
+    bounded = "each example has the length 1"
+    once = "each example counts once"
     for key, is_set, why in (
         ("`sources.code`", config.code_digest, "nothing is trained"),
         ("`max_update_norm`", config.max_update_norm not in (None, MAX_CLIP_NORM), bounded),

@@ -100,7 +100,8 @@ def check_settings(config: RunConfig) -> None:
 
 def _check_target(config: RunConfig) -> None:
     """Check that the run can have its criterion, and can reach the value at which it stops."""
-    target, criterion = config.stop_at, config.criterion
+    target = config.stop_at
+    criterion = config.criterion
     if criterion.direction and not (config.code_digest or config.kind == SURVIVAL):
         raise SettingsConflictError(
             f"`best_by={criterion}` names a mean of own code, and the run has no own code",
@@ -268,7 +269,8 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
     Raises:
         SettingsConflictError: a method does not work with the model.
     """
-    training, optimizer = config.training, manifest.optimizer
+    training = config.training
+    optimizer = manifest.optimizer
     needs_sgd = config.strategy in (SCAFFOLD, FEDNOVA) or any(
         getattr(training, name) for name in LocalMethods.model_fields if name != "personal"
     )

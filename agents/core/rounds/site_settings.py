@@ -24,9 +24,13 @@ def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
         if config.skip_alone:
             yield "`skip_alone` is only for runs at sites", "add `sites`, or leave it out"
         return
-    training, quorum, labelling = config.training, config.quorum, config.labelling
-    waits, simulated = "a round waits for every connected site", "it is an experiment with simulated users"
-    labels, shared = "sites have their own labels", "all sites score and export the shared model"
+    training = config.training
+    quorum = config.quorum
+    labelling = config.labelling
+    waits = "a round waits for every connected site"
+    simulated = "it is an experiment with simulated users"
+    labels = "sites have their own labels"
+    shared = "all sites score and export the shared model"
     for key, is_set, why in (
         ("`users`", config.users != len(set(config.sites)), "each site is one user"),
         ("`asynchronous.buffer` or `asynchronous.period_s`", config.asynchronous, waits),

@@ -219,6 +219,8 @@ MEASURES = {
     if isinstance(measure, Measure)
 }
 """All measures by their keys."""
-ACCURACY, LOSS, MEAN_ERROR = MEASURES["accuracy"], MEASURES["loss"], MEASURES["mean_absolute_error"]
+ACCURACY = MEASURES["accuracy"]
+LOSS = MEASURES["loss"]
+MEAN_ERROR = MEASURES["mean_absolute_error"]
 R2 = Measure("R²", "plain", needs="quantity", key="r2")
 """Takes the place of the accuracy for a quantity."""

@@ -680,7 +680,8 @@ class RunConfig(Frozen):
     @property
     def steps(self) -> Steps:
         """Return how clients form training steps. The task type decides what the settings leave open."""
-        training, has_images = self.training, self.kind == DEFAULT_TASK_TYPE
+        training = self.training
+        has_images = self.kind == DEFAULT_TASK_TYPE
         default: Select = "mismatched" if has_images else "all"
         select = training.select or default
         if has_images and select == "mismatched":

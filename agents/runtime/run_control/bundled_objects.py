@@ -46,7 +46,8 @@ def bundled_objects(started: RunStarted, wanted: Collection[str]) -> dict[str, b
         started: the start event of the run. Its settings tell how its data were partitioned.
         wanted: SHA-256 of each object to look for.
     """
-    missing, found = set(wanted), dict[str, bytes]()
+    missing = set(wanted)
+    found = dict[str, bytes]()
     if not missing:
         return found
     for data in _candidates(started):
@@ -65,7 +66,8 @@ def _candidates(started: RunStarted) -> Iterator[bytes]:
         yield (DEFAULT_ARTIFACTS / file.path).read_bytes()
     held_out = load_dataset(DEFAULT_HELD_OUT_DATA)
     yield encode_examples(held_out.examples, held_out.labels)
-    users, config = load_dataset(DEFAULT_USERS_DATA), started.config
+    users = load_dataset(DEFAULT_USERS_DATA)
+    config = started.config
     try:
         owned = partition(
             users, config.users, config.images_per_user, started.partition or RunSources.partition, seed=config.seed

@@ -105,14 +105,16 @@ def _schema_differences(
         if tuple(values) != tuple(others):
             yield kind, _difference(where, values, reference, others)
 
-    columns, others = schema.columns, expected.columns
+    columns = schema.columns
+    others = expected.columns
     yield from compare("columns", [column.name for column in columns], [column.name for column in others])
     for column, other in zip(columns, others, strict=False):
         name = short(column.name)
         yield from compare(f"values in column {name}", [_content(column)], [_content(other)])
         if isinstance(column, CategoryColumn) and isinstance(other, CategoryColumn):
             yield from compare(f"categories in column {name}", column.categories, other.categories)
-    label, other_label = schema.label, expected.label
+    label = schema.label
+    other_label = expected.label
     yield from compare("label columns", [label.name], [other_label.name])
     yield from compare("labels", [label.type], [other_label.type])
     if isinstance(label, ClassLabel) and isinstance(other_label, ClassLabel):

@@ -53,7 +53,8 @@ def prepare_data(request: Preparation, *, progress: Progress = lambda label, don
     the options or the model. Raises QuestionError if the source can be read in several ways.
     """
     with ExitStack() as stack:
-        source, held_out = request.source, request.held_out
+        source = request.source
+        held_out = request.held_out
         if isinstance(source, Path) and is_archive(source):
             source = _unpack(source, stack, progress)
         if isinstance(held_out, Path) and is_archive(held_out):

@@ -161,8 +161,10 @@ class DataSummary(_Part):
 
 def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes: Sequence[str] = ()) -> DataSummary:
     """Summarise the datasets that a preparation has written."""
-    manifest, evaluated = users.manifest, None if held_out is None else held_out.manifest
-    counts, held_out_counts = _counts(manifest), _counts(evaluated)
+    manifest = users.manifest
+    evaluated = None if held_out is None else held_out.manifest
+    counts = _counts(manifest)
+    held_out_counts = _counts(evaluated)
     table = manifest.table
     skipped = (*manifest.skipped, *(evaluated.skipped if evaluated else ()))
     facts: dict[str, Any] = {}

@@ -37,7 +37,9 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
     check_output(folder / EDGE_FILE, r'\{\s*"site":')
     check_output(folder / TRUTH_FILE, r'\{"[^"]*": \[[-\d]')
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    users, truth, labels = [], {}, dataset.labels
+    users = []
+    truth = {}
+    labels = dataset.labels
     for number, indices in enumerate(owned):
         user = user_name(number, len(owned), prefix=edge)
         chosen = np.asarray(indices)

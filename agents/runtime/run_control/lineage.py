@@ -37,7 +37,8 @@ class RunHistory:
 
     def ancestry(self, number: int) -> list[tuple[RunHistory, int]]:
         """Return this run with the round ``number``, and then each earlier run with the round that was continued."""
-        steps, run = [(self, number)], self
+        steps = [(self, number)]
+        run = self
         while run.parent is not None:
             steps.append((run.parent, run.parent_round))
             run = run.parent

@@ -161,7 +161,8 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
     """
     if not sample and "error_rate" not in config.labelling.model_fields_set:
         config = config.model_copy(update={"labelling": config.labelling.model_copy(update={"error_rate": 0.0})})
-    training, steps = config.training, config.steps
+    training = config.training
+    steps = config.steps
     if steps.batch_size is None:
         return config
     if training.augmentations and "augmentations" in training.model_fields_set:

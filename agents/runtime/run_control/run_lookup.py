@@ -176,7 +176,8 @@ class RunModels:
 
     def warning(self, number: int) -> str:
         """Return a warning if round ``number`` is clearly worse than the best one, else an empty string."""
-        scored, best = self.scores.get(number), self.best
+        scored = self.scores.get(number)
+        best = self.best
         if scored is None or best is None:
             return ""
         # Scores that different sites have measured cannot be compared.

@@ -36,7 +36,8 @@ async def _invitations(bus: Bus | SiteDirectory) -> dict[str, SiteState]:
     """Return the invited sites by name, without waiting for the gateways. So a connected one may count as away."""
     if isinstance(bus, SiteDirectory):
         return {state.site: state for state in await bus.site_states()}
-    records, now = await bus.tokens.all(), datetime.now(UTC)
+    records = await bus.tokens.all()
+    now = datetime.now(UTC)
     expired = expired_sites(records, now)
     return {
         site: SiteState(site=site, state="away" if is_valid else "revoked", expired=site in expired)

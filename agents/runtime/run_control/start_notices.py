@@ -37,21 +37,26 @@ async def start_notices(
     Raises:
         ProtectionConflictError, NoiseTooStrongError: the start would be refused.
     """
-    config, sources = file.config, file.sources
+    config = file.config
+    sources = file.sources
     manifest = await _manifest_of(sources, objects) if config.has_graph else None
     if isinstance(sources, RunObjects):
         facts = None if objects is None else await _stored_facts(objects, sources)
         if facts is None:
             return []
         parameters, dataset = facts
-        has_edges, notices = dataset.has_edges, stored_data_notices(config, dataset)
+        has_edges = dataset.has_edges
+        notices = stored_data_notices(config, dataset)
     elif isinstance(sources, SiteSources):
-        parameters, has_edges, notices = sources.manifest.trainable_count, False, []
+        parameters = sources.manifest.trainable_count
+        has_edges = False
+        notices = []
         if sources.code:
             notices += [DataNotice(text, is_warning=True) for text in code_notices(config, read_source(sources.code))]
     else:
         files = sources.data if isinstance(sources, DataForModel) else sources
-        has_edges, notices = bool(files.edges), data_notices(config, files)
+        has_edges = bool(files.edges)
+        notices = data_notices(config, files)
         parameters = manifest.trainable_count if manifest else 0
     check_protected_start(config, parameters, has_edges=has_edges, max_upload=max_upload)
     if manifest:
@@ -76,7 +81,8 @@ async def _manifest_of(sources: AnySources, objects: Objects | None) -> Artifact
 
 async def _stored_facts(objects: Objects, names: RunObjects) -> tuple[int, RunDataset] | None:
     """Return the number of trainable parameters, which are float32, and the dataset."""
-    model, dataset = await objects.info(names.base_model), await objects.info(names.dataset)
+    model = await objects.info(names.base_model)
+    dataset = await objects.info(names.dataset)
     if model is None or dataset is None:
         return None
     try:

@@ -217,7 +217,9 @@ async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> R
 
 async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
     """Store the shards, the held-out examples, the true labels for the labeller, and the dataset that lists them."""
-    users, owned, held_out = read.users, read.owned, read.held_out
+    users = read.users
+    owned = read.owned
+    held_out = read.held_out
     names = [user_name(index, len(owned)) for index in range(len(owned))]
 
     async def put(group: Sequence[Sequence[int]]) -> list[Ref]:

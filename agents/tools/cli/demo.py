@@ -12,17 +12,13 @@ from typing import Annotated, Any
 
 import typer
 
-from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.views.best import best_round, rounds_in
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
 from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import start_run
@@ -30,21 +26,18 @@ from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sourc
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.model_export import (
     INFERENCE,
-    ExportFormat,
     check_model_outputs,
-    fetched_model,
-    write_model,
 )
 from fedbus.agents.tools.analysis.report import check_report_outputs
-from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.cli.console import console, errors, print_notice, print_warnings
 from fedbus.agents.tools.cli.demo_folder import DATA_FOLDER, STATE_FOLDER, demo_folder
+from fedbus.agents.tools.cli.demo_outputs import export_round, record_demo, write_all
 from fedbus.agents.tools.cli.demo_summary import short_summary, summarised_round
 from fedbus.agents.tools.cli.expected_time import expected_time
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import busy_with
-from fedbus.agents.tools.cli.report import make_report, save_report
+from fedbus.agents.tools.cli.report import save_report
 from fedbus.agents.tools.cli.run_options import check_labeller, print_defaults, print_notices, request_of
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.serve import given_clients
@@ -68,14 +61,9 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.errors import PreparationError
-from fedbus.data.wording import size_text
 
 NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
 """This message names no command, because other commands do not find the gateway of a demo."""
-MOST_RECORDED_BYTES = 256 << 20
-"""Largest size of all updates that a demo records."""
-NEWEST_FOLDER = "newest"
-"""Folder of the newest model, if another one is the best."""
 
 
 @with_settings(
@@ -113,7 +101,8 @@ def demo(
     continues.
     """
     request = request_of(options, conventions=DEMO)
-    data, model = options["data"], options["model"]
+    data = options["data"]
+    model = options["model"]
     check_sources(request)
     if data is not None and not data.exists():
         raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
@@ -145,7 +134,8 @@ def demo(
                 _print(expected)
 
         file = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, announce)
-        config, sources = file.config, file.files
+        config = file.config
+        sources = file.files
         # Find errors in the data before anything is started.
         read_sources(config, sources)
         work = _demo(
@@ -170,27 +160,6 @@ def default_clients(browsers: int = 2) -> ClientMix:
         console.print(f"{error.message}: two native clients train instead ({error.hint})", soft_wrap=True)
         return ClientMix(native=2)
     return ClientMix(browser=browsers)
-
-
-def written_models(view: RunView) -> dict[Path, tuple[int, str]]:
-    """Return the round of each model that the demo writes, with a description, by the folder below that of the demo.
-
-    The first one is the best model that a round produced, even if the base model is better. The newest follows, if it
-    is another one.
-    """
-    rounds = {round_.number: round_.evaluation for round_ in view.rounds.values() if round_.published_at}
-    if not rounds:
-        return {}
-    newest = max(rounds)
-    best = best_round(rounds_in(evaluation)[1] for evaluation in rounds.values() if evaluation)
-    if best is None:
-        return {Path(): (newest, f"the model of round {newest}")}
-    is_worse = view.best is not None and view.best.round == 0
-    rank = "the best that was trained" if is_worse else "the best one"
-    models = {Path(): (best.round, f"the model of round {best.round}, {rank}")}
-    if best.round != newest:
-        models[Path(NEWEST_FOLDER)] = (newest, f"the newest model (round {newest})")
-    return models
 
 
 async def _demo(
@@ -219,52 +188,18 @@ async def _demo(
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, out / "logs")
-            await _record(bus, display.view, out / RECORDING)
+            await record_demo(bus, display.view, out / RECORDING)
             chosen = summarised_round(display.view) if is_pretrained else None
             if chosen is None:
-                await _write_all(bus, display.view, out, mix, photos=photos)
+                await write_all(bus, display.view, out, mix, photos=photos)
                 return finished.status
             saved = await save_report(bus, run, out, clients=mix, photos=photos)
             # Every further model would repeat the frozen layers. The recording has the trained ones of each round.
-            await _write_model(bus, started, chosen, out, Path())
+            await export_round(bus, started, chosen, out, Path())
     files = [f"{out / INFERENCE} ({CARD} beside it shows how to use it)", str(out / RECORDING), *saved.lines]
     print_warnings(saved.report.warnings)
     console.print("", *short_summary(saved.report, chosen), *files, sep="\n", soft_wrap=True)
     return finished.status
-
-
-async def _write_all(bus: Bus, view: RunView, out: Path, mix: ClientMix, *, photos: bool) -> None:
-    """Write the report, the best model and the newest one, and print the summary of all rounds."""
-    assert view.started is not None
-    models = written_models(view)
-    note = "; ".join(f"{folder / INFERENCE}: {about}" for folder, (_, about) in models.items())
-    await make_report(bus, view.run, out, clients=mix, note=note, photos=photos)
-    _print(str(out / RECORDING))
-    if not models:
-        console.print(f"no round produced a model, so {INFERENCE} was not written")
-    for folder, (number, _) in models.items():
-        console.print(*await _write_model(bus, view.started, number, out, folder), sep="\n", soft_wrap=True)
-
-
-async def _write_model(bus: Bus, started: RunStarted, number: int, out: Path, folder: Path) -> list[Path]:
-    with busy_with(f"writing {folder / INFERENCE}"):
-        async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
-            return await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
-
-
-async def _record(bus: Bus, view: RunView, path: Path) -> None:
-    """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
-    assert view.started is not None
-    update_size = encoded_size(view.started.config.encoding, view.started.base_model.size // 4)
-    size = update_size * sum(round_.submitted for round_ in view.rounds.values())
-    is_large = size > MOST_RECORDED_BYTES
-    with busy_with(f"writing {path.name}"):
-        await record_run(bus, view.run, path, include="summary" if is_large else "replay")
-    if is_large:
-        console.print(
-            f"{path.name} lacks the updates, which have {size_text(size)} and which only a replay needs",
-            soft_wrap=True,
-        )
 
 
 async def _start_once(bus: Bus, run: str, config: RunConfig, sources: RunSources) -> RunStarted:

@@ -1,4 +1,4 @@
-"""Choose the folder of a demo, and keep there what an interrupted demo needs to continue."""
+"""Manage the folder of ``fedbus demo``, so that the same command can continue a demo that was interrupted."""
 
 from __future__ import annotations
 
@@ -80,7 +80,9 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
 
 
 def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder:
-    for folder in [out] if out else sorted(Path("runs").glob("demo-*"), reverse=True):
+    """Return the newest interrupted demo with these options, or else a new one."""
+    candidates = [out] if out else sorted(Path("runs").glob("demo-*"), reverse=True)
+    for folder in candidates:
         with contextlib.suppress(OSError, ValidationError):
             demo = _Demo.model_validate_json((folder / STATE_FOLDER / _COMMAND).read_bytes())
             if demo.options == options and not demo.is_running():

@@ -1,4 +1,8 @@
-"""Sum up the main job, in which users correct a pretrained model with their photos. The report has all the rest."""
+"""Word the short summary of ``fedbus demo --model NAME``, in which users correct a pretrained model with their photos.
+
+It compares one trained model with the base model, on the users' *own* photos and on held-out ones. The report has all
+the rest.
+"""
 
 from __future__ import annotations
 
@@ -18,18 +22,21 @@ def summarised_round(view: RunView) -> int | None:
     predicts with the last model, so its accuracy on the users' photos is unknown.
     """
     assert view.started is not None
-    config, own = view.started.config, view.own_accuracy
+    config = view.started.config
+    measured_rounds = view.own_accuracy.keys()
     is_completed = view.finished is not None and view.finished.status == "completed"
     corrects = view.has.images and config.steps.select == "mismatched"
-    if not (is_completed and corrects and 0 in own) or config.has_stop_rule:
+    if not (is_completed and corrects and 0 in measured_rounds) or config.has_stop_rule:
         return None
     scores = [rounds_in(evaluated)[1] for evaluated in view.evaluations.values()]
-    return next((number for number in predicted_rounds(view.evaluations, scores) if number in own), None)
+    return next((number for number in predicted_rounds(view.evaluations, scores) if number in measured_rounds), None)
 
 
 def short_summary(report: RunReport, number: int) -> list[str]:
     """Return the lines with the results of the model of a round, and with the time of each step."""
-    (first, *later), labels, labelling_s = report.rounds, report.labels, report.time.labelling or 0
+    first, *later = report.rounds
+    labelling_s = report.time.labelling or 0
+    labels = report.labels
     assert labels is not None
     unlabelled = sum(labels.dropped.values())
     lines = [f"{report.run}: completed. The model of round {number} agrees with the labels of", ""]
@@ -37,18 +44,20 @@ def short_summary(report: RunReport, number: int) -> list[str]:
         ("own", labels.images - unlabelled, report.own_by_round),
         ("held-out", report.held_out_images or 0, report.held_out_by_round),
     ):
-        after, before = ACCURACY.text(shares[number]), ACCURACY.text(shares[0])
+        after = ACCURACY.text(shares[number])
+        before = ACCURACY.text(shares[0])
         lines.append(f"  {after:>6} of {number_of(count, f'{name} photos'):<22} (base model: {before})")
     notes = []
     if unlabelled:
         notes.append(f"The labeller gave no label to {number_of(unlabelled, 'more own photos')}, so they do not count.")
     if report.best and report.best.round > number:
         notes.append("The report ranks the next model higher, but no user has measured that one.")
-    lines += ["", *notes] if notes else []
+    if notes:
+        lines += ["", *notes]
     times = {
         "labelling": labelling_s,
         "first round": max(0, (first.seconds or 0) - labelling_s),
-        number_of(len(later), "more rounds"): sum(each.seconds or 0 for each in later),
+        number_of(len(later), "more rounds"): sum(later_round.seconds or 0 for later_round in later),
     }
     return [*lines, "", *(f"  {name:<16}{_time(seconds):>9}" for name, seconds in times.items()), ""]
 

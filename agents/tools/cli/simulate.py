@@ -1,4 +1,8 @@
-"""``fedbus simulate``: carry out a whole run in one process."""
+"""``fedbus simulate``: carry out a whole run in one process.
+
+The command prepares the run like ``fedbus run start``, simulates it with a progress bar, and writes the requested
+files. ``fedbus fork`` shares the last two steps, as ``simulate_and_write``.
+"""
 
 from __future__ import annotations
 
@@ -117,8 +121,12 @@ def simulate_command(
     The model is the same as that of a live run with the same settings. Exit with 0 if the run completed.
     """
     outputs = Outputs.checked(out, recording, include)
-    (named_device if cluster else torch_device)(engine, device, devices)
-    how = SimulationOptions(
+    # Refuse a wrong device before the slow work. Only the workers of a cluster can tell whether they have it.
+    if cluster:
+        named_device(engine, device, devices)
+    else:
+        torch_device(engine, device, devices)
+    simulation_options = SimulationOptions(
         workers,
         devices,
         together=together,
@@ -133,8 +141,9 @@ def simulate_command(
         if from_run:
             file, copies = asyncio.run(_from_run(options, from_run, choice, folder))
         else:
-            file, copies = prepare_in_terminal(request_of(options, config_file)), None
-        simulate_and_write(run, file, how, copies, outputs)
+            file = prepare_in_terminal(request_of(options, config_file))
+            copies = None
+        simulate_and_write(run, file, simulation_options, copies, outputs)
 
 
 @dataclass(frozen=True)
@@ -174,14 +183,15 @@ def simulate_and_write(
     print_notices(without_waiting(start_notices(file, copies.objects if copies else None, is_simulated=True)))
     if not options.predictions and (reason := reason_for_predictions(file.config)):
         errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
-    first = (
-        "waiting for the cluster's results" if options.cluster else "evaluating the base model, and training round 1"
-    )
+    first = "evaluating the base model, and training round 1"
+    if options.cluster:
+        first = "waiting for the cluster's results"
     with _progress(file.config.planned_rounds, first) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
         simulated = simulate(run, file.config, file.sources, chosen, copies)
     # Neither CUDA nor the threads of torch survive a fork.
-    asyncio.run(_write(simulated, outputs, 1 if options.device or options.engine == "torch" else available_cores()))
+    uses_torch = options.device or options.engine == "torch"
+    asyncio.run(_write(simulated, outputs, workers=1 if uses_torch else available_cores()))
     if simulated.finished.status != "completed":
         errors.print(f"{run} {simulated.finished.status}: {simulated.finished.reason}", soft_wrap=True)
         if simulated.started.simulated and simulated.started.simulated.devices:
@@ -197,12 +207,12 @@ async def _from_run(
         check_on_server(source.started)
         if fit := source.started.config.fit:
             raise typer.BadParameter(f"a fit has nothing to continue; use --data and --model {fit} instead of --from")
-        new = await successor_of_options(source.bus, source.started, choice, options)
-        if new.warning:
-            errors.print(new.warning, soft_wrap=True)
-        console.print(f"the simulation starts from {new}", soft_wrap=True)
-        assert not isinstance(new.file.sources, RunSources | SiteSources)
-        return new.file, await copy_sources(source.bus, new.file.sources, folder)
+        successor = await successor_of_options(source.bus, source.started, choice, options)
+        if successor.warning:
+            errors.print(successor.warning, soft_wrap=True)
+        console.print(f"the simulation starts from {successor}", soft_wrap=True)
+        assert not isinstance(successor.file.sources, RunSources | SiteSources)
+        return successor.file, await copy_sources(source.bus, successor.file.sources, folder)
 
 
 async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> None:
@@ -211,8 +221,14 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     Printing comes last. It fails if the output is piped to a program that has ended, such as ``head``, and the folder
     would then mix files of this run with those of an earlier one.
     """
-    bus, run, out = simulated.bus, simulated.started.run, outputs.out
-    paths = [path for path in (outputs.recording, out and out / RECORDING) if path]
+    bus = simulated.bus
+    run = simulated.started.run
+    out = outputs.out
+    paths = []
+    if outputs.recording is not None:
+        paths.append(outputs.recording)
+    if out is not None:
+        paths.append(out / RECORDING)
     for path in paths:
         await record_run(bus, run, path, include=outputs.include)
     exported = ""
@@ -226,16 +242,20 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     if norms := _norms_to_clip(simulated):
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
     console.print(f"simulated in {simulated.time_shares}", soft_wrap=True)
-    for path in (path for path in paths if path.name != COEFFICIENTS):
-        console.print(str(path), soft_wrap=True)
+    for path in paths:
+        if path.name != COEFFICIENTS:
+            console.print(str(path), soft_wrap=True)
     if exported:
         console.print(f"exported: {exported}", soft_wrap=True)
 
 
 def _norms_to_clip(simulated: SimulatedBus) -> list[float]:
     """Return the norms of the updates of a plain run with equal weights, which is how a protected run is tried out."""
-    events = simulated.bus.log.without_envelopes() if simulated.started.config.equal_weights else ()
-    return [data.norm for stored in events if isinstance(data := stored.event.data, UpdateSubmitted) and data.norm]
+    if not simulated.started.config.equal_weights:
+        return []
+    events = (stored.event.data for stored in simulated.bus.log.without_envelopes())
+    updates = (event for event in events if isinstance(event, UpdateSubmitted))
+    return [update.norm for update in updates if update.norm]
 
 
 async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResults | None:
@@ -251,22 +271,28 @@ async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResul
 @contextmanager
 def _progress(rounds: int | None, first: str) -> Iterator[Any]:
     """Show how far a run is, or ``first`` until a model has scores. Yield a function that takes its events."""
-    done, counts = 0, Counter[type]()
+    done = 0
+    counts = Counter[type]()
 
     def with_updates(text: str) -> str:
-        arrived, tasks = counts[UpdateSubmitted], counts[TaskAssigned]
-        return text + f", {arrived:,} of {tasks:,} updates" * (0 < arrived < tasks)
+        arrived = counts[UpdateSubmitted]
+        tasks = counts[TaskAssigned]
+        if 0 < arrived < tasks:
+            return f"{text}, {arrived:,} of {tasks:,} updates"
+        return text
 
     with progress_bar("rounds", rounds) as show, repeating(lambda text: show(done, text=with_updates(text))) as begin:
         begin(first)
 
         def watch(stored: Stored) -> None:
             nonlocal done
-            counts[type(data := stored.event.data)] += 1
+            data = stored.event.data
+            counts[type(data)] += 1
             if isinstance(data, RoundPlanned):
                 counts.clear()
             elif isinstance(data, ModelEvaluated):
-                metric, done = data.updated.metric, data.round
+                metric = data.updated.metric
+                done = data.round
                 begin(f"round {data.round}: {metric.name} {metric.text(data.updated.value)}")
 
         yield watch

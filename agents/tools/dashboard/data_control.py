@@ -1,4 +1,9 @@
-"""Let administrators upload data in the dashboard, and prepare it for runs."""
+"""Serve the dashboard's page for own data, on which administrators upload files for runs.
+
+The page announces an upload (``begin``), sends its files in parts (``receive``), asks for their conversion into
+datasets (``prepare``), and polls ``state`` until it can show the ``summary``. ``DataFolder`` stores the files, and
+``DataJobs`` converts them in another process.
+"""
 
 from __future__ import annotations
 
@@ -67,9 +72,9 @@ class DataControl:
 
     async def begin(self, request: Request) -> Response:
         """Create an upload."""
-        new = await read_body(request, NewUpload)
+        body = await read_body(request, NewUpload)
         await self._check()
-        entry = await asyncio.to_thread(self.folder.begin, new.name, new.files, new.size)
+        entry = await asyncio.to_thread(self.folder.begin, body.name, body.files, body.size)
         return JSONResponse(self._state(entry), 201)
 
     async def receive(self, request: Request) -> Response:
@@ -86,7 +91,8 @@ class DataControl:
         state = self._state(entry)
         # While data are prepared, the model may be an earlier one.
         is_over = state["phase"] == "over" and state["is_prepared"]
-        return JSONResponse({**state, "model": await asyncio.to_thread(self._model, entry) if is_over else None})
+        model = await asyncio.to_thread(self._model, entry) if is_over else None
+        return JSONResponse({**state, "model": model})
 
     async def summary(self, request: Request) -> Response:
         """Return what was understood of the prepared data."""
@@ -98,14 +104,14 @@ class DataControl:
 
     async def prepare(self, request: Request) -> Response:
         """Prepare an upload whose files have all arrived. This stops an earlier preparation of the same data."""
-        new = await read_body(request, NewPreparation)
+        body = await read_body(request, NewPreparation)
         entry = await self._entry(request)
         async with self._locks.setdefault(entry.id, asyncio.Lock()):
             if not entry.is_complete:
                 entry = await asyncio.to_thread(self.folder.complete, entry.id)
-            entry = await asyncio.to_thread(self.folder.update, entry, options=new.options)
+            entry = await asyncio.to_thread(self.folder.update, entry, options=body.options)
             folder = self.folder.folder(entry.id)
-            await self.jobs.add(entry.id, JobRequest(folder=folder, name=entry.name, options=new.options))
+            await self.jobs.add(entry.id, JobRequest(folder=folder, name=entry.name, options=body.options))
         return JSONResponse(self._state(entry), 202)
 
     async def delete(self, request: Request) -> Response:
@@ -138,18 +144,17 @@ class DataControl:
         arrived and no preparation is in progress. ``is_prepared`` and ``problem`` tell how the last one ended.
         """
         job = self.jobs.find(entry.id)
-        is_prepared = (self.folder.folder(entry.id) / SUMMARY_FILE).exists() if job is None else job.report.is_prepared
-        phase = "uploading" if not entry.is_complete else "over"
+        # Jobs are forgotten when the gateway restarts, but their summary stays.
+        report = job.report if job else JobStatus(is_prepared=(self.folder.folder(entry.id) / SUMMARY_FILE).exists())
+        phase = "over" if entry.is_complete else "uploading"
         if job is not None and not job.is_over and job.report.problem is None:
             phase = "waiting" if job.process is None else "preparing"
-        report = JobStatus() if job is None else job.report
         return {
             **entry.model_dump(mode="json"),
             "expires": self.folder.expiry(entry).isoformat(),
             "phase": phase,
             "ahead": 0 if job is None else self.jobs.ahead_of(job),
             **report.model_dump(mode="json"),
-            "is_prepared": is_prepared,
         }
 
     def _model(self, entry: Entry) -> dict[str, Any] | None:

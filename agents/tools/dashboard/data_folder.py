@@ -1,4 +1,8 @@
-"""Files that administrators upload to prepare them as data for runs: where they are stored, and within which limits."""
+"""Store the files that administrators upload in the dashboard, within the gateway's limits on number, size and age.
+
+An upload announces its totals first. Its files then arrive in parts, which may be repeated after a lost answer. The
+datasets and the model that are made from them go into the same folder.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +41,8 @@ MAX_PART = 255
 """Maximum bytes of a file or folder name on Linux."""
 MAX_DEPTH = 32
 """Maximum number of folders above a file. Datasets have at most five or so."""
+_SHOWN_PATH = 40
+"""Characters of a path in a message. Its end says most about the file."""
 
 
 class UploadError(FedbusError):
@@ -159,7 +165,8 @@ class DataFolder:
 
     def expiry(self, entry: Entry) -> datetime:
         """Return when an upload is deleted if it is not used before."""
-        return entry.used + (timedelta(days=self._settings.data_days) if entry.is_complete else UNFINISHED_LIFETIME)
+        lifetime = timedelta(days=self._settings.data_days) if entry.is_complete else UNFINISHED_LIFETIME
+        return entry.used + lifetime
 
     def begin(self, name: str, files: int, size: int) -> Entry:
         """Create an upload for this number of files and of bytes.
@@ -169,7 +176,8 @@ class DataFolder:
             UploadError: there are too many files or bytes.
         """
         self.check()
-        most_files, most_bytes = self._settings.max_data_files, self._settings.max_data_bytes
+        most_files = self._settings.max_data_files
+        most_bytes = self._settings.max_data_bytes
         if files > most_files:
             raise UploadError(
                 f"these are {files:,} files; this gateway takes at most {most_files:,}",
@@ -182,7 +190,8 @@ class DataFolder:
                 f"these files have {size_text(size)}; this gateway stores at most {size_text(most_bytes)}{others}",
                 hint="delete earlier data, or ask the operator to raise FEDBUS_GATEWAY_MAX_DATA_BYTES",
             )
-        if size > (free := shutil.disk_usage(self._root).free):
+        free = shutil.disk_usage(self._root).free
+        if size > free:
             raise UploadError(f"these files have {size_text(size)}; the gateway's disk has {size_text(free)} left")
         now = datetime.now(UTC)
         entry = Entry(id=secrets.token_hex(8), name=name, files=files, size=size, created=now, used=now)
@@ -240,10 +249,11 @@ class DataFolder:
             path = source / safe_path(part.path)
             try:
                 path.parent.mkdir(parents=True, exist_ok=True)
-                before = path.stat().st_size if part.path in received.files else 0
+                is_new = part.path not in received.files
+                before = 0 if is_new else path.stat().st_size
                 if part.offset > before:
                     raise UploadError(f"a part of {_short(part.path)} is missing", hint="upload the files again")
-                count = len(received.files) + (part.path not in received.files)
+                count = len(received.files) + (1 if is_new else 0)
                 size = received.size + max(0, part.offset + len(content) - before)
                 if count > entry.files or size > entry.size:
                     raise UploadError("more files or bytes arrived than were announced", hint="upload the files again")
@@ -310,4 +320,6 @@ def _scan(folder: Path) -> _Received:
 
 
 def _short(path: str) -> str:
-    return json.dumps(path if len(path) <= 40 else f"…{path[-39:]}", ensure_ascii=False)
+    if len(path) > _SHOWN_PATH:
+        path = "…" + path[-(_SHOWN_PATH - 1) :]
+    return json.dumps(path, ensure_ascii=False)

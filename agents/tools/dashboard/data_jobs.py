@@ -30,10 +30,8 @@ LONGEST_S = 3_600.0
 """Seconds after which a preparation is stopped. One of a hundred thousand photos takes some minutes."""
 MAX_LINE = 1 << 20
 """Maximum bytes of one report of the process."""
-PREPARE_PROGRAM, LABEL_PROGRAM = (
-    "fedbus.agents.tools.dashboard.data_worker",
-    "fedbus.agents.tools.dashboard.label_upload",
-)
+PREPARE_PROGRAM = "fedbus.agents.tools.dashboard.data_worker"
+LABEL_PROGRAM = "fedbus.agents.tools.dashboard.label_upload"
 """Programs that prepare data and label held-out photos."""
 NICENESS = 10
 """How far their priority is below that of the gateway. Gateway and clients have deadlines, and go first."""
@@ -169,16 +167,19 @@ async def run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> Non
 
     ``also`` are prefixes of variables that the process gets although they start with one of ``_SECRETS``.
     """
-    environment = {
-        name: value for name, value in os.environ.items() if name.startswith(also) or not name.startswith(_SECRETS)
-    }
-    process = job.process = await asyncio.create_subprocess_exec(
+
+    def is_passed(variable: str) -> bool:
+        return variable.startswith(also) or not variable.startswith(_SECRETS)
+
+    environment = {name: value for name, value in os.environ.items() if is_passed(name)}
+    process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-P", "-m", program),
         env=environment,
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         limit=MAX_LINE,
     )
+    job.process = process
     assert process.stdin is not None
     assert process.stdout is not None
     try:
@@ -201,13 +202,10 @@ async def run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> Non
             await process.wait()
     if code and job.report.problem is None and not job.is_stopped:
         log.error("the preparation of %s ended with code %s", job.id, code)
-        killed = code == -signal.SIGKILL
-        job.report = _failed(
-            "the preparation was stopped by the system, probably because the memory was full"
-            if killed
-            else "the preparation failed unexpectedly; the gateway's log has the reason",
-            is_prepared=job.report.is_prepared,
-        )
+        reason = "the preparation failed unexpectedly; the gateway's log has the reason"
+        if code == -signal.SIGKILL:
+            reason = "the preparation was stopped by the system, probably because the memory was full"
+        job.report = _failed(reason, is_prepared=job.report.is_prepared)
 
 
 def _failed(message: str, *, is_prepared: bool = False) -> JobStatus:

@@ -59,12 +59,15 @@ class Downloads:
                 await response(scope, receive, send)
 
     async def _record(self, name: FileName, scope: Scope) -> None:
+        """Record in the audit trail who has read the results of a run's sites."""
         if started := await self._driver.documents.start_of(scope["path_params"]["run"]):
             results = [SiteData(site, started.run, f"results ({name})") for site in started.config.sites]
             await self._driver.access_log.read(scope[GRANT], results)
 
     async def _written(self, file: Path, run: str, round: int | None = None) -> Response:
+        """Let the other process write a file. Return a response with it, or with the reason why there is none."""
         settings = self._bus.connection.settings
+        # A dump hides the secrets.
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
         request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file)})
         process = await asyncio.create_subprocess_exec(

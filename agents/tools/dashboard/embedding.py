@@ -1,4 +1,8 @@
-"""Give administrators the code that puts a run with visitors into their page, with a token for the page's origin."""
+"""Give administrators the code that puts a run with visitors into their page, with a token for the page's origin.
+
+The code is two lines of HTML. With them, the visitors of the owner's website use the run's model, and can consent to
+train it in their browsers. Anybody can read the token there, so it opens only this run.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ _POLICY = re.compile(r"(https?://|/)\S+", re.IGNORECASE)
 
 
 class OwnersPage(Body):
-    """A page of another site.
+    """A page of another website.
 
     Attributes:
         owner: whom the consent names.
@@ -56,7 +60,8 @@ class OwnersPage(Body):
 
     def warning(self) -> str:
         """Return why the page's visitors cannot reach the gateway at this URL, or an empty text."""
-        page, gateway = urlsplit(page_origin(self.address)), urlsplit(self.gateway)
+        page = urlsplit(page_origin(self.address))
+        gateway = urlsplit(self.gateway)
         remedy = "Serve fedbus at a public https address (docs/deployment.md), and put that into both lines."
         if is_loopback(gateway.hostname or ""):
             is_local_page = is_loopback(page.hostname or "")
@@ -94,7 +99,8 @@ class Embedding:
         token, record = new_token("train", run=started.run, origins=(origin,), note="from the dashboard", limits=limits)
         await self._runs.as_operator(lambda bus: store_token(bus, record, request.scope[GRANT].person))
         self._driver.access.origins.learn(record)
-        owner, policy = page.owner.strip(), page.policy.strip()
+        owner = page.owner.strip()
+        policy = page.policy.strip()
         lines = embed_code(page.gateway, token, owner=owner, policy=policy)
         absolute_policy = origin + policy if policy.startswith("/") else policy
         embedded = {

@@ -1,4 +1,7 @@
-"""``GET /runs/<run>/rounds/<round>/users/<user>/audit``: what an attack finds in a simulated user's update."""
+"""``GET /runs/<run>/rounds/<round>/users/<user>/audit``: what an attack finds in a simulated user's update.
+
+The attack tries to reconstruct the user's examples from the update, as a curious server could.
+"""
 
 from __future__ import annotations
 

@@ -91,7 +91,8 @@ class Research:
             await asyncio.to_thread(asyncio.run, work)
 
     async def _check(self, study: Study, researcher: str) -> None:
-        bus, config = self._driver.bus, study.config
+        bus = self._driver.bus
+        config = study.config
         if not config.sites or config.visitors:
             raise InvalidRequestError("a researcher starts only runs at sites", hint="add `sites`")
         check_settings(config)

@@ -1,4 +1,8 @@
-"""List the dashboard's paths, each with the role that it needs."""
+"""List the dashboard's paths, each with the role that it needs.
+
+The gateway calls ``with_dashboard`` when it starts. The role comes from a request's token: ``watch`` sees results,
+``train`` also sees examples and models, and ``admin`` manages runs. ``research`` manages only its own runs at sites.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +22,7 @@ from fedbus.agents.tools.dashboard.data_control import DataControl
 from fedbus.agents.tools.dashboard.data_folder import DataUnknownError
 from fedbus.agents.tools.dashboard.downloads import Downloads, FileName
 from fedbus.agents.tools.dashboard.embedding import Embedding
+from fedbus.agents.tools.dashboard.invitations import Invitations
 from fedbus.agents.tools.dashboard.privacy_audits import PrivacyAudits
 from fedbus.agents.tools.dashboard.research import Research
 from fedbus.agents.tools.dashboard.run_control import RunControl
@@ -27,10 +32,13 @@ from fedbus.agents.tools.dashboard.visitor_runs import VisitorRuns
 
 
 @asynccontextmanager
-async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncIterator[list[BaseRoute]]:
+async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) -> AsyncIterator[list[BaseRoute]]:
     """Yield the dashboard's routes and the gateway's own. Uploaded data are prepared until the block ends."""
-    data = DataControl(driver.settings, may_manage_runs=driver.settings.may_manage_runs(driver.bus.connection.settings))
-    runs, downloads, guard = RunControl(driver, data.folder), Downloads(driver), driver.access.guard
+    may_manage_runs = driver.settings.may_manage_runs(driver.bus.connection.settings)
+    data = DataControl(driver.settings, may_manage_runs=may_manage_runs)
+    runs = RunControl(driver, data.folder)
+    downloads = Downloads(driver)
+    guard = driver.access.guard
     research = Research(driver, runs)
     undo = Undo(runs)
     visitor_runs = VisitorRuns(driver, runs, data.jobs)
@@ -64,7 +72,7 @@ async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncItera
             route("GET", "/visitor-runs/{run}", visitor_runs.state),
             route("POST", "/pages/check", embedding.check),
             route("POST", "/runs/{run}/pages", embedding.create),
-            route("POST", "/invitations", runs.invite),
+            route("POST", "/invitations", Invitations(driver, runs).invite),
             of_researcher("GET", "sites", research.sites),
             of_researcher("GET", "runs", research.runs),
             of_researcher("POST", "runs", research.start),
@@ -86,5 +94,5 @@ async def with_dashboard(driver: CoreDriver, own: list[BaseRoute]) -> AsyncItera
             # Earlier names of paths above, for dashboards that were opened before an upgrade.
             route("GET", "/form", runs.form),
             route("POST", "/runs/{run}/end", runs.cancel),
-            *own,
+            *gateway_routes,
         ]

@@ -1,4 +1,4 @@
-"""Let administrators manage runs in the dashboard: start runs and rounds, cancel runs, and invite other devices.
+"""Let administrators manage runs in the dashboard: start them from a form, request rounds, and cancel them.
 
 A broker with roles does not let the gateway's own login publish the necessary events. So the gateway logs in as the
 operator.
@@ -7,12 +7,9 @@ operator.
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, replace
-from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any
-from urllib.parse import urlsplit
 
 from pydantic import Field
 from starlette.requests import Request
@@ -27,8 +24,6 @@ from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.request_body import Body, InvalidRequestError, read_body
-from fedbus.agents.runtime.machine import is_loopback, network_addresses
-from fedbus.agents.runtime.run_control.accountability import store_token
 from fedbus.agents.runtime.run_control.from_run import check_held_back, check_on_server
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_file import RunFileError
@@ -51,10 +46,6 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import valid_token
-from fedbus.bus.schemas.tokens import TokenLimits, new_token
-
-INVITED_CLIENTS, INVITED_H = 20, 12
-"""Number of devices and hours for which an invitation is valid: a class or a workshop, for one day."""
 
 
 class MayNotManageError(FedbusError):
@@ -99,12 +90,6 @@ class Cancellation(Body):
     reason: str = Field(default="", max_length=500)
 
 
-class Invitation(Body):
-    """An invitation. ``address`` is the URL at which the administrator sees the dashboard."""
-
-    address: str = Field(max_length=300)
-
-
 class RunControl:
     """The HTTP endpoints that manage runs. They need the role ``admin``, or ``Research.for_owner``."""
 
@@ -118,37 +103,39 @@ class RunControl:
 
         With ``?like=RUN`` their defaults are the settings of that run, and with ``?data=ID`` they fit uploaded data.
         """
-        like, data = (request.query_params.get(name, "") for name in ("like", "data"))
+        like = request.query_params.get("like", "")
+        data = request.query_params.get("data", "")
         basis = await self._basis(like, data, None)
         shown, advice = await asyncio.to_thread(lambda: (fields(basis), recommendations(basis)))
         if isinstance(basis, RunStarted):
             criterion = basis.config.criterion
             name = metric_of(basis.config.kind).name if criterion == Criterion() else criterion.name
             shown = (replace(BEGINS_WITH, help=f"{BEGINS_WITH.help} The best is chosen by {name}."), *shown)
-        return JSONResponse({"fields": [*map(asdict, shown)], "recommended": [each._asdict() for each in advice]})
+        recommended = [recommendation._asdict() for recommendation in advice]
+        return JSONResponse({"fields": [asdict(field) for field in shown], "recommended": recommended})
 
     async def check(self, request: Request) -> Response:
         """Return the problems and notices of a filled-in form, and the equivalent settings file and command."""
-        new = await read_body(request, NewRun)
-        basis = await self._basis(new.like, new.data, new.settings.get(BEGINS_WITH.name))
-        result = await self._read(new, basis)
+        form = await read_body(request, NewRun)
+        basis = await self._basis(form.like, form.data, form.settings.get(BEGINS_WITH.name))
+        result = await self._read(form, basis)
         problems = {name: as_labels(problem) for name, problem in result.problems.items()}
-        if name_problem := self.problem_of_name(new.name):
+        if name_problem := self.problem_of_name(form.name):
             problems["name"] = name_problem
         return JSONResponse(
             {
                 "problems": problems,
                 "notices": [{"text": as_labels(text), "is_warning": is_warning} for text, is_warning in result.notices],
                 "toml": as_file(result.run) if result.run else "",
-                "command": as_command(new.name, new.settings, basis),
+                "command": as_command(form.name, form.settings, basis),
             }
         )
 
     async def start(self, request: Request) -> Response:
         """Start a run and its first round."""
-        new = await read_body(request, NewRun)
-        name = valid_token(new.name or new_run_name())
-        result = await self._read(new, await self._basis(new.like, new.data, new.settings.get(BEGINS_WITH.name)))
+        form = await read_body(request, NewRun)
+        name = valid_token(form.name or new_run_name())
+        result = await self._read(form, await self._basis(form.like, form.data, form.settings.get(BEGINS_WITH.name)))
         if (run := result.run) is None:
             field, problem = next(iter(result.problems.items()))
             raise InvalidRequestError(f"{field}: {problem}" if field else problem, hint="correct it in the form")
@@ -159,31 +146,20 @@ class RunControl:
 
     async def start_round(self, request: Request) -> Response:
         """Request a round. It begins when the previous round has ended."""
-        run, new = request.path_params["run"], await read_body(request, NewRound)
-        created = await self.as_operator(lambda bus: begin_round(bus, RoundStarted(run=run, **new.model_dump())))
+        run = request.path_params["run"]
+        wanted = await read_body(request, NewRound)
+        created = await self.as_operator(lambda bus: begin_round(bus, RoundStarted(run=run, **wanted.model_dump())))
         if not created:
-            return JSONResponse({"said": f"Round {new.round} was requested before."})
-        return JSONResponse({"said": f"Round {new.round} is requested."}, 201)
+            return JSONResponse({"said": f"Round {wanted.round} was requested before."})
+        return JSONResponse({"said": f"Round {wanted.round} is requested."}, 201)
 
     async def cancel(self, request: Request) -> Response:
         """Cancel a run."""
-        run, cancellation = request.path_params["run"], await read_body(request, Cancellation)
+        run = request.path_params["run"]
+        cancellation = await read_body(request, Cancellation)
         person = request.scope[GRANT].person
         ended = await self.as_operator(lambda bus: cancel_run(bus, run, cancellation.reason, by=person))
         return JSONResponse({"said": f"{run} is {ended.status}."})
-
-    async def invite(self, request: Request) -> Response:
-        """Return a URL for other devices, with a token for training that expires after ``INVITED_H`` hours."""
-        invitation = await read_body(request, Invitation)
-        address = reachable(invitation.address, self._driver.settings.host)
-        until = datetime.now(UTC) + timedelta(hours=INVITED_H)
-        token, record = new_token(
-            "train", note="invited in the dashboard", limits=TokenLimits(clients=INVITED_CLIENTS), expires=until
-        )
-        await self.as_operator(lambda bus: store_token(bus, record, request.scope[GRANT].person))
-        return JSONResponse(
-            {"url": f"{address}#/train?token={token}", "hours": INVITED_H, "clients": INVITED_CLIENTS}, 201
-        )
 
     def problem_of_name(self, name: str) -> str:
         """Return why a new run cannot have this name, or an empty text."""
@@ -215,16 +191,19 @@ class RunControl:
         if chosen not in MODELS:
             raise InvalidRequestError(f"a run cannot start with {chosen!r}", hint=f"choose one of {', '.join(MODELS)}")
         available = await find_models(self._driver.bus, started)
-        return started.model_copy(update={"base_model": available.models[available.pick(MODELS[chosen])]})
+        number = available.pick(MODELS[chosen])
+        return started.model_copy(update={"base_model": available.models[number]})
 
-    async def _read(self, new: NewRun, basis: Basis) -> FormResult:
-        result = await asyncio.to_thread(read_form, new.settings, basis)
+    async def _read(self, form: NewRun, basis: Basis) -> FormResult:
+        """Read a form, and add the problems and notices that depend on stored objects."""
+        result = await asyncio.to_thread(read_form, form.settings, basis)
         if result.run is None:
             return result
         try:
             if isinstance(basis, RunStarted):
                 await check_held_back(self._driver.bus, basis, basis.base_model, result.run.config)
-            objects, limit = self._driver.bus.objects, self._driver.settings.max_upload_bytes
+            objects = self._driver.bus.objects
+            limit = self._driver.settings.max_upload_bytes
             return FormResult(result.run, notices=await start_notices(result.run, objects, max_upload=limit))
         except (RunFileError, ProtectionConflictError, NoiseTooStrongError) as error:
             return FormResult(None, {"": f"{error.message} ({error.hint})"})
@@ -247,23 +226,3 @@ class RunControl:
             }
             settings = settings.model_copy(update=login)
         return settings
-
-
-def reachable(address: str, listens_on: str) -> str:
-    """Return the dashboard's URL for other devices.
-
-    Raises:
-        InvalidRequestError: other devices cannot reach the gateway, or ``address`` is not a URL.
-    """
-    parts = urlsplit(address)
-    if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise InvalidRequestError("the address of the dashboard is not a valid URL")
-    if not is_loopback(parts.hostname):
-        return address
-    if is_loopback(listens_on):
-        raise InvalidRequestError(
-            "only this machine can reach the gateway", hint="let it listen for others, too: fedbus up --host 0.0.0.0"
-        )
-    port = f":{parts.port}" if parts.port else ""
-    host = next(iter(network_addresses(listens_on)), socket.gethostname())
-    return f"{parts.scheme}://{host}{port}{parts.path}"

@@ -1,4 +1,7 @@
-"""``GET /runs/<run>/photos``: the users' photos with the predictions of two models."""
+"""``GET /runs/<run>/photos``: the users' photos with the predictions of two models.
+
+The dashboard shows them to compare a trained model with the one from which the run started.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,8 @@ class RunPhotos:
     def __init__(self, bus: EventBus) -> None:
         self._bus = bus
         self._turn = asyncio.Lock()
-        self._sequence, self._answer = 0, ""
+        self._sequence = 0
+        self._answer = ""
 
     async def __call__(self, request: Request) -> Response:
         """Serve one request. This raises the errors of ``find_run``."""

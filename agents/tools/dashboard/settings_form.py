@@ -51,7 +51,8 @@ Basis = RunStarted | RunSources | None
 """Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model."""
 _SCHEMES = (RunSources.partition, "iid", "dirichlet:0.3", "shards:2")
 """Partitions that the form offers for all data."""
-_NO, _YES = "no", "yes"
+_NO = "no"
+_YES = "yes"
 _PROTECT = "protection.enabled"
 MODELS: Mapping[str, RoundChoice] = {"its base model": 0, "its best model": BEST, "its newest model": None}
 """The models of an earlier run that a new run can begin with, by their texts in the form."""

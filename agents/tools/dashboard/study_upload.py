@@ -1,5 +1,8 @@
 """Receive a run that a researcher has prepared: its settings, and the bytes of all objects that it names.
 
+A researcher starts runs at sites through the gateway. The request's body is a ``Study`` as one line of JSON, followed
+by the objects in the order in which it lists them.
+
 Whoever owns a run may read its objects. So a researcher has to send each one, even if the server has it already.
 Knowing the digest of a foreign object is then of no use.
 """
@@ -63,7 +66,8 @@ class StudyUpload:
         with path.open("wb") as file:
             while missing := ref.size - file.tell():
                 block = self._buffer or await self._next_block()
-                part, self._buffer = block[:missing], block[missing:]
+                part = block[:missing]
+                self._buffer = block[missing:]
                 digest.update(part)
                 await asyncio.to_thread(file.write, part)
         if ref != reference_to(digest.hexdigest(), ref.size, ref.media_type):
@@ -84,6 +88,7 @@ def _check_sizes(study: Study) -> None:
 
 
 def _check_complete(study: Study, folder: Path) -> None:
+    """Check that dataset and manifest refer to no object that was not sent, and that the weights fit the model."""
     content = (folder / study.artifacts.sha256).read_bytes()
     try:
         dataset = RunDataset.model_validate_json((folder / study.dataset.sha256).read_bytes())

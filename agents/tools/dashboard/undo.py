@@ -1,4 +1,8 @@
-"""Let administrators undo what a run has learned from visitors."""
+"""Let administrators undo what a run has learned from visitors.
+
+A visitor of a public web page can teach wrong *answers*, which are labelled examples. Any run can go back to an earlier
+model. One that solves its model from class sums can also subtract single rounds or visitors.
+"""
 
 from __future__ import annotations
 
@@ -35,16 +39,18 @@ class Undo:
 
     async def go_back(self, request: Request) -> Response:
         """Give pages the model of a round, and continue from it."""
-        run, person = request.path_params["run"], request.scope[GRANT].person
+        run = request.path_params["run"]
+        person = request.scope[GRANT].person
         chosen = await read_body(request, ChosenModel)
         await self._runs.as_operator(lambda bus: go_back(bus, run, chosen.round, by=person))
         return JSONResponse({"said": f"{run} goes back to {name_of(chosen.round)}."}, 201)
 
     async def take_out(self, request: Request) -> Response:
         """Take the answers of rounds or visitors out of a run's class sums."""
-        run, person = request.path_params["run"], request.scope[GRANT].person
+        run = request.path_params["run"]
+        person = request.scope[GRANT].person
         parts = await read_body(request, ChosenParts)
-        said = await self._runs.as_operator(
+        sentence = await self._runs.as_operator(
             lambda bus: take_out(bus, run, rounds=parts.rounds, visitors=parts.visitors, by=person)
         )
-        return JSONResponse({"said": f"{said[0].upper()}{said[1:]}."}, 201)
+        return JSONResponse({"said": f"{sentence[0].upper()}{sentence[1:]}."}, 201)

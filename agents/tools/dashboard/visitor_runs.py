@@ -1,6 +1,7 @@
 """Let administrators start a run with visitors in the dashboard.
 
-Building its model can take minutes. So a job builds it and then starts the run, even if the dashboard is closed.
+Such a run learns from the people who open a web page. Building its model can take minutes. So a job in another process
+builds it and then starts the run, even if the dashboard is closed. The dashboard polls ``state`` meanwhile.
 """
 
 from __future__ import annotations
@@ -64,13 +65,16 @@ class VisitorRuns:
             if run in self._driver.runs:
                 return "started", ""
             raise RunUnknownError(f"this gateway is not preparing {run}", hint="it may have restarted; start again")
-        if job.is_over and (problem := job.report.problem):
+        problem = job.report.problem
+        if job.is_over and problem:
             return "failed", as_labels(f"{problem.message} ({problem.hint})" if problem.hint else problem.message)
         if job.is_over:
             return "started", ""
         if job.report.is_prepared:
             return "starting", ""
-        return "building", "waiting for another preparation" if self._jobs.ahead_of(job) else job.report.stage
+        if self._jobs.ahead_of(job):
+            return "building", "waiting for another preparation"
+        return "building", job.report.stage
 
     def _problems(self, form: VisitorForm) -> dict[str, str]:
         problems = form.problems()

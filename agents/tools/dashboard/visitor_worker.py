@@ -1,6 +1,6 @@
-"""Build the model of a run with visitors and start the run, in a process beside the gateway. See ``data_jobs``.
+"""The process that carries out the dashboard's form "Learn from visitors". ``visitor_runs.py`` queues it as a job.
 
-The start is here too, because it loads the model, which would block the gateway for seconds.
+It builds the model, and also starts the run, because that loads the model and would block the gateway for seconds.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ from fedbus.bus.client import Bus
 
 
 class _StageListener(UploadListener):
+    """Reports the stages of the build without the name of the model, which the form does not ask for."""
+
     def building(self) -> AbstractContextManager[Callable[[str], None]]:
         return nullcontext(lambda stage: self._report(JobStatus(stage=stage)))
 

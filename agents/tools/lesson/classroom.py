@@ -1,4 +1,8 @@
-"""The rules of a lesson: seats, rounds, saboteurs, and the views of projector and phones.
+"""Keep the state of a lesson, in which the phones of a class train one model, and apply its rules.
+
+The teacher names a few *things*, which are the model's classes, and the pupils photograph them. The teacher's own *test
+photos* measure each model. Later, some phones secretly become *saboteurs*: they swap their labels, and may *shout*,
+which scales up their update. The *defence* is a robust strategy. Projector and phones each show a view of this state.
 
 This module does no I/O. ``now`` is a time in seconds on a monotonic clock.
 """
@@ -101,15 +105,19 @@ class RoundModel:
     def result(self, photos: dict[str, int], *, is_newest: bool) -> RoundResult:
         """Return the model's result for test photos, given as their things by ID. Without any, use the phones'."""
         guesses = tuple(self.guesses[photo] for photo in photos)
-        own = self.own_scores.values()
-        right = sum(guess == thing for guess, thing in zip(guesses, photos.values(), strict=True))
+        if photos:
+            right = sum(guess == thing for guess, thing in zip(guesses, photos.values(), strict=True))
+            total = len(photos)
+        else:
+            right = sum(min(score.right, score.of) for score in self.own_scores.values())
+            total = sum(score.of for score in self.own_scores.values())
         by_size = sorted(self.changes, key=self.changes.__getitem__) if is_newest else []
         return RoundResult(
-            right=right if photos else sum(min(score.right, score.of) for score in own),
-            of=len(photos) or sum(score.of for score in own),
+            right=right,
+            of=total,
             guesses=guesses if is_newest else (),
             changes=tuple(self.changes[token] for token in by_size),
-            ignored=tuple(at for at, token in enumerate(by_size) if token in self.ignored),
+            ignored=tuple(index for index, token in enumerate(by_size) if token in self.ignored),
             cheating=self.cheating,
             is_defended=self.is_defended,
         )
@@ -158,24 +166,32 @@ class Classroom:
         if len({thing.casefold() for thing in things}) < len(things):
             raise LessonError("Two things have the same name. Give each its own.")
         has_photos = any(any(phone.report.photos) for phone in self.phones.values())
-        if (has_photos or self.is_in_round or len(self.models) > 1) and not self.is_renaming(things):
+        has_begun = has_photos or self.is_in_round or len(self.models) > 1
+        if has_begun and not self.is_renaming(things):
             raise LessonError("The phones have photos already, so you can only correct names.")
 
     def is_renaming(self, things: Sequence[str]) -> bool:
         """Return whether these are the lesson's things in their order, some perhaps with a new name."""
-        pairs = zip(self.things, things, strict=False)
-        return len(things) == len(self.things) and all(new == old or new not in self.things for old, new in pairs)
+        if len(things) != len(self.things):
+            return False
+        new_names = {new for old, new in zip(self.things, things, strict=True) if new != old}
+        return new_names.isdisjoint(self.things)
 
     def open(self, things: Sequence[str], artifacts: Ref, untrained: RoundModel) -> None:
         """Open the lesson, or start again with other things. That removes the test photos."""
         self.check_things(things)
-        self.things, self.artifacts, self.models = tuple(things), artifacts, [untrained]
-        self.test_photos, self.deleted = {}, None
+        self.things = tuple(things)
+        self.artifacts = artifacts
+        self.models = [untrained]
+        self.test_photos = {}
+        self.deleted = None
 
     def check_open(self) -> None:
         """Raise LessonError unless the teacher has named the things, and has not ended the lesson."""
-        if self.is_over or not self.things:
-            raise LessonError("The lesson is over." if self.is_over else "The teacher has not opened the lesson yet.")
+        if self.is_over:
+            raise LessonError("The lesson is over.")
+        if not self.things:
+            raise LessonError("The teacher has not opened the lesson yet.")
 
     def check_test_photo(self, thing: int) -> None:
         """Raise LessonError unless the lesson has this thing, and room for another test photo of it."""
@@ -200,7 +216,9 @@ class Classroom:
             LessonError: too few phones are ready.
         """
         ready = self.ready(now)
-        if "none" in (cheating, self.cheating) or (is_forced and not any(phone.is_saboteur for phone in ready)):
+        begins_or_ends = self.cheating == "none" or cheating == "none"
+        has_ready_saboteur = any(phone.is_saboteur for phone in ready)
+        if begins_or_ends or (is_forced and not has_ready_saboteur):
             count = 0 if cheating == "none" else saboteurs_among(len(ready))
             if cheating != "none" and not count:
                 raise LessonError(f"Cheating needs {FEWEST_TO_CHEAT} ready phones. Ask the class to open the page.")
@@ -208,7 +226,8 @@ class Classroom:
             for phone in self.phones.values():
                 phone.is_saboteur = phone in chosen
                 phone.was_saboteur |= phone.is_saboteur
-        self.cheating, self.is_forced = cheating, is_forced
+        self.cheating = cheating
+        self.is_forced = is_forced
 
     # The phones
 
@@ -221,7 +240,8 @@ class Classroom:
         self.check_open()
         if len(self.phones) >= MAX_PHONES:
             absent = (phone for phone in self.phones.values() if now - phone.seen > SILENT_S)
-            if (unused := next((phone for phone in absent if not any(phone.report.photos)), None)) is None:
+            unused = next((phone for phone in absent if not any(phone.report.photos)), None)
+            if unused is None:
                 raise LessonError(f"The lesson has its {MAX_PHONES} phones. Share one with your neighbour.")
             del self.phones[unused.token]
         taken = {phone.animal for phone in self.phones.values()}
@@ -240,7 +260,9 @@ class Classroom:
             return "away"
         if report.is_blocked:
             return "blocked"
-        return (phone.progress or "ready") if self._has_photos(phone) and report.is_loaded else "photos"
+        if not (self._has_photos(phone) and report.is_loaded):
+            return "photos"
+        return phone.progress or "ready"
 
     def _has_photos(self, phone: Phone) -> bool:
         return len(phone.report.photos) == len(self.things) and all(phone.report.photos)
@@ -251,7 +273,8 @@ class Classroom:
 
     def cheats(self, phone: Phone) -> Cheating:
         """Return the cheating that a phone reports, but at most what the teacher allows it."""
-        return min(phone.report.cheats, self.cheating if phone.is_saboteur else "none", key=_LEVELS.index)
+        allowed = self.cheating if phone.is_saboteur else "none"
+        return min(phone.report.cheats, allowed, key=_LEVELS.index)
 
     # The rounds
 
@@ -259,25 +282,32 @@ class Classroom:
         """Begin a round if the teacher wants one and phones are ready, and return its phones."""
         if self.training == "stopped" or self._obstacle(now):
             return []
-        ready, self.is_in_round = self.ready(now), True
+        ready = self.ready(now)
+        self.is_in_round = True
         for phone in self.phones.values():
             phone.progress = "learning" if phone in ready else None
         return ready
 
     def end_round(self, phones: Sequence[Phone], result: RoundModel | str) -> None:
         """End a round with its model, or with the reason why it has none. Then the next round repeats it."""
-        self.is_in_round, self.failure = False, result if isinstance(result, str) else ""
+        self.is_in_round = False
+        self.failure = result if isinstance(result, str) else ""
         for phone in phones:
-            phone.is_stuck = phone.progress != "sent" and (phone.is_stuck or bool(self.failure))
-            if phone.progress != "sent":
-                # A phone that is awake gets another view, and is back with its next request.
-                phone.progress, phone.seen = None, -inf
+            if phone.progress == "sent":
+                phone.is_stuck = False
+                continue
+            if self.failure:
+                phone.is_stuck = True
+            # The phone counts as away. If it is awake, it gets another view, and is back with its next request.
+            phone.progress = None
+            phone.seen = -inf
         if isinstance(result, RoundModel):
             self.models.append(result)
             if self.training == "once":
                 self.training = "stopped"
 
     def _obstacle(self, now: float) -> str:
+        """Return why no round can begin, or an empty text."""
         if len(self.models) > MAX_ROUNDS:
             return f"A lesson has at most {MAX_ROUNDS:,} rounds. End it, and open a new one."
         if self.ready(now):
@@ -315,6 +345,12 @@ class Classroom:
         phones = self.phones.values()
         counted = [phone.report.photos for phone in phones if len(phone.report.photos) == len(self.things)]
         saboteurs = sum(phone.is_saboteur for phone in phones)
+        problem = ""
+        if self.training != "stopped":
+            problem = self._obstacle(now) or self.failure
+        revealed = []
+        if self.step == "end":
+            revealed = sorted(phone.animal for phone in phones if phone.was_saboteur)
         return TeacherView(
             tag="",
             addresses=tuple(addresses),
@@ -328,11 +364,11 @@ class Classroom:
             rounds=tuple(model.result(self.test_photos, is_newest=model is self.models[-1]) for model in self.models),
             training=self.training,
             is_in_round=self.is_in_round,
-            problem="" if self.training == "stopped" else self._obstacle(now) or self.failure,
+            problem=problem,
             cheating=self.cheating,
             saboteurs=saboteurs or saboteurs_among(len(self.ready(now))),
             shouting=sum(self.cheats(phone) == "loud" for phone in phones),
-            revealed=tuple(sorted(phone.animal for phone in phones if phone.was_saboteur and self.step == "end")),
+            revealed=tuple(revealed),
             updates=self.updates,
             loudness=LOUDNESS,
             is_defended=self.is_defended,
@@ -347,7 +383,10 @@ def quorum_among(phones: Sequence[Phone], *, is_defended: bool) -> int:
     Rounding down lets even one of two phones be locked. The defence needs an honest majority among the updates.
     """
     awaited = sum(not phone.is_stuck for phone in phones)
-    return max(1, int(QUORUM * awaited), min(awaited, FEWEST_TO_CHEAT) if is_defended else 0)
+    quorum = max(1, int(QUORUM * awaited))
+    if is_defended:
+        return max(quorum, min(awaited, FEWEST_TO_CHEAT))
+    return quorum
 
 
 def worst(cheating: Sequence[Cheating]) -> Cheating:

@@ -35,7 +35,8 @@ def kept_page(artifacts: Path, model: bytes, things: Sequence[str]) -> bytes:
         ModelExportError: the parameters or the things do not fit the artifacts, or the page is not built.
     """
     manifest = load_manifest(artifacts)
-    classes, size = len(manifest.images.classes), manifest.files[TRAINABLE].size
+    classes = len(manifest.images.classes)
+    size = manifest.files[TRAINABLE].size
     if len(things) != classes or len(model) != size:
         raise ModelExportError(
             f"the artifacts have {classes} things and {size} bytes of parameters, not {len(things)} and {len(model)}",
@@ -44,7 +45,8 @@ def kept_page(artifacts: Path, model: bytes, things: Sequence[str]) -> bytes:
     if STEP not in manifest.offered:
         raise ModelExportError(f"the artifacts have no files for the engine {STEP}", hint="build them again")
     try:
-        template, runtime = (PAGE / _TEMPLATE).read_bytes(), (PAGE / _RUNTIME).read_bytes()
+        template = (PAGE / _TEMPLATE).read_bytes()
+        runtime = (PAGE / _RUNTIME).read_bytes()
     except FileNotFoundError as error:
         raise ModelExportError(f"{error.filename} is missing", hint="build the page with `make setup`") from None
     files = {role: (artifacts / file.path).read_bytes() for role, file in manifest.files_of(STEP).items()}

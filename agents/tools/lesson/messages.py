@@ -1,4 +1,9 @@
-"""The messages between a lesson and its pages, and the limits of a lesson."""
+"""Declare the messages between a lesson and its pages: the teacher's on the projector, and those on the phones.
+
+In a lesson, pupils photograph a few *things*, which are the classes, and their phones train one model. Some phones
+later become *saboteurs*, and one that *shouts* scales up its update. Pages poll for a view of the whole state. The
+teacher sends orders, and phones send reports.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +13,8 @@ from pydantic import Field, StringConstraints
 
 from fedbus.bus.schemas.values import Frozen, Ref
 
-FEWEST_THINGS, MOST_THINGS = 2, 5
+FEWEST_THINGS = 2
+MOST_THINGS = 5
 MAX_THING_NAME = 30
 """Maximum characters of a thing's name. Longer ones do not fit on a phone's button."""
 MAX_PHONES = 40

@@ -1,7 +1,7 @@
-"""Prepare the folder with a lesson's model, and find the artifacts in it.
+"""Keep the pretrained model of ``fedbus lesson`` in a folder.
 
-The folder has ordinary artifacts for each number of things. It contains only plain files, so a teacher can carry it to
-a computer without torch and without internet.
+A lesson teaches the model to tell a few *things* apart, and the folder has ordinary training artifacts for each number
+of them. It contains only plain files, so a teacher can carry it to a computer without torch and without internet.
 """
 
 from __future__ import annotations

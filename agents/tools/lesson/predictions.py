@@ -25,7 +25,8 @@ class PhotoPredictor:
     """
 
     def __init__(self, folder: Path) -> None:
-        self.folder, self.manifest = folder, load_manifest(folder)
+        self.folder = folder
+        self.manifest = load_manifest(folder)
         self._input = input_of(self.manifest)
         self._task_type = open_task_type(self.manifest.kind, self.manifest.model)
         self._engine = open_engine(self.manifest, artifact_paths(self.manifest, folder))

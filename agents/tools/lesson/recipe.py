@@ -1,4 +1,7 @@
-"""How the phones of a lesson train, and how its saboteurs cheat.
+"""Define how the phones of a school class train in ``fedbus lesson``.
+
+The model's classes are called *things*. A *saboteur* is a phone that swaps its labels, and it *shouts* by scaling up
+its update.
 
 The class has to see three things: the model learns at once, shouting saboteurs ruin it, and a robust rule repairs it.
 Three choices make that hold for any number of phones and earlier rounds:
@@ -31,7 +34,9 @@ FEWEST_TO_CHEAT = 3
 """Fewest phones of which the honest ones are a majority."""
 LOUDNESS = 10
 """Factor by which a shouting saboteur multiplies its update."""
-_EPOCHS, _LEARNING_RATE, _WEIGHT_DECAY = 3, 0.2, 0.7
+_EPOCHS = 3
+_LEARNING_RATE = 0.2
+_WEIGHT_DECAY = 0.7
 _LARGEST_NORM = 20
 """L2 norm to which larger updates are clipped: twice that of a loud shout. It limits a pupil's own script."""
 
@@ -93,5 +98,6 @@ def head_loss(logits: Tensor, targets: Tensor, *, feature_length: float) -> Tens
     things = logits.shape[1]
     # Weights grow with the temperature. With this one, a phone's bars show a clear answer for a clear photo.
     temperature = 16 * things
-    of_things = (targets * (logits / temperature).log_softmax(1)).sum(0) / targets.sum(0).clamp(min=1)
-    return -of_things.mean() * (temperature / feature_length) ** 2
+    log_probabilities = (logits / temperature).log_softmax(1)
+    mean_by_thing = (targets * log_probabilities).sum(0) / targets.sum(0).clamp(min=1)
+    return -mean_by_thing.mean() * (temperature / feature_length) ** 2

@@ -1,4 +1,9 @@
-"""Carry out a lesson on the bus: store its model, start a run for each round, and predict the test photos."""
+"""Carry out the training of a lesson on the bus, while ``Classroom`` keeps its state and its rules.
+
+The phones of a class train one model to tell a few *things* apart. Each round of the lesson is a run of its own, with
+one round and a place for each ready phone, so that phones can come and go. Each new model then predicts the teacher's
+*test photos*, whose score the projector shows.
+"""
 
 from __future__ import annotations
 
@@ -91,7 +96,9 @@ class Lesson:
             artifacts = await put_artifacts(self._bus, predictor.manifest, predictor.folder)
             weights = predictor.manifest.files[TRAINABLE].ref
             self.room.open(things, artifacts, RoundModel(weights, await self._spec(artifacts, weights, len(things))))
-            self._predictor, self.photos, self._features = predictor, {}, {}
+            self._predictor = predictor
+            self.photos = {}
+            self._features = {}
 
     async def add_photo(self, thing: int, file: bytes) -> None:
         """Add a test photo, and predict it with all models so far.
@@ -102,10 +109,13 @@ class Lesson:
         """
         async with self._predicting:
             self.room.check_test_photo(thing)
-            photo, features = secrets.token_hex(16), await asyncio.to_thread(self._predictor.features, file)
+            photo = secrets.token_hex(16)
+            features = await asyncio.to_thread(self._predictor.features, file)
             for model in self.room.models:
                 model.guesses |= await self._guesses(model, {photo: features})
-            self.room.test_photos[photo], self.photos[photo], self._features[photo] = thing, file, features
+            self.room.test_photos[photo] = thing
+            self.photos[photo] = file
+            self._features[photo] = features
 
     def remove_photo(self, photo: str) -> None:
         """Remove a test photo if it exists."""
@@ -121,8 +131,7 @@ class Lesson:
     async def train(self) -> None:
         """Train a round whenever the teacher wants one, until cancelled."""
         for number in itertools.count(1):
-            while not (phones := self.room.begin_round(began := time.monotonic())):
-                await self.change(1.0)
+            phones, began = await self._begin_round()
             self.notify()
             try:
                 result = await self._round(f"lesson-{number}", phones)
@@ -134,12 +143,28 @@ class Lesson:
                     result.guesses = await self._guesses(result, dict(self._features))
                 self.room.end_round(phones, result)
             self.notify()
-            while self.room.training != "stopped" and (left_s := began + PACE_S - time.monotonic()) > 0:
-                await self.change(left_s)
+            await self._pause_until(began + PACE_S)
+
+    async def _begin_round(self) -> tuple[list[Phone], float]:
+        """Wait until a round can begin. Return its phones, and the time of its beginning."""
+        while True:
+            now = time.monotonic()
+            if phones := self.room.begin_round(now):
+                return phones, now
+            await self.change(1.0)
+
+    async def _pause_until(self, end: float) -> None:
+        """Wait until this time on the monotonic clock, or until the teacher stops the training."""
+        while self.room.training != "stopped":
+            left_s = end - time.monotonic()
+            if left_s <= 0:
+                return
+            await self.change(left_s)
 
     async def _round(self, run: str, phones: Sequence[Phone]) -> RoundModel | str:
         """Run one round, and return its model or why it has none."""
-        is_defended, loop = self.room.is_defended, asyncio.get_running_loop()
+        is_defended = self.room.is_defended
+        loop = asyncio.get_running_loop()
         quorum = quorum_among(phones, is_defended=is_defended)
         config = await self._start(run, phones, quorum, is_defended)
         by_user = {place_name(phone.token, 1): phone for phone in phones}
@@ -159,26 +184,31 @@ class Lesson:
                             timeout.reschedule(loop.time() + DEADLINE_S)
                         case UpdateSubmitted(user=user) as update:
                             phone = by_user[user]
-                            phone.progress, phone.sent = "sent", phone.sent + 1
+                            phone.progress = "sent"
+                            phone.sent += 1
                             self.room.updates += 1
-                            updates[item.sequence], cheating[user] = update, self.room.cheats(phone)
+                            updates[item.sequence] = update
+                            cheating[user] = self.room.cheats(phone)
                             self.notify()
                             if len(updates) == quorum:
                                 timeout.reschedule(loop.time() + AGENTS_S)
-                        case RoundClosed(through=through, outliers=outliers):
-                            counted = [each for at, each in updates.items() if at <= through and at not in outliers]
+                        case RoundClosed() as closed:
+                            counted = _counted(updates, closed)
                         case ModelPublished(model=weights):
                             break
                         case RunFinished(reason=reason):
                             return f"The round has no model, and is repeated: {reason}"
+            spec = await self._spec(self._artifacts, weights, len(self.room.things))
+            ignored = await self._ignored(config, counted) if is_defended else set()
             return RoundModel(
                 weights,
-                await self._spec(self._artifacts, weights, len(self.room.things)),
-                {by_user[each.user].token: each.norm or 0.0 for each in counted},
-                {by_user[user].token for user in await self._ignored(config, counted)} if is_defended else (),
-                worst([cheating[each.user] for each in counted]),
-                is_defended,
+                spec,
+                changes={by_user[update.user].token: update.norm or 0.0 for update in counted},
+                ignored={by_user[user].token for user in ignored},
+                cheating=worst([cheating[update.user] for update in counted]),
+                is_defended=is_defended,
             )
+        # The timeout has passed.
         await cancel_run(self._bus, run)
         if is_planned and len(updates) < quorum:
             return f"Only {len(updates)} of {len(phones)} phones have answered. The round is repeated."
@@ -186,7 +216,8 @@ class Lesson:
 
     async def _start(self, run: str, phones: Sequence[Phone], quorum: int, is_defended: bool) -> RunConfig:
         """Start a run with a place for each phone, which only its token gets. Return the run's settings."""
-        things, newest = len(self.room.things), self.room.models[-1].weights
+        things = len(self.room.things)
+        newest = self.room.models[-1].weights
         places = tuple(UserShard(user=phone.token, shard=None, holder=phone.token) for phone in phones)
         dataset = RunDataset(classes=tuple(map(str, range(things))), users=places, held_out=None)
         closing = QuorumSpec(fraction=quorum / len(phones), grace_s=GRACE_S)
@@ -196,7 +227,8 @@ class Lesson:
         return config
 
     async def _ignored(self, config: RunConfig, updates: Sequence[UpdateSubmitted]) -> set[str]:
-        files = {each.user: await self._bus.objects.get(each.update) for each in updates}
+        """Return the users whose updates the robust strategy has left out."""
+        files = {submitted.user: await self._bus.objects.get(submitted.update) for submitted in updates}
         return await asyncio.to_thread(ignored_users, config, files, self._predictor.manifest.trainable_count)
 
     @property
@@ -224,3 +256,9 @@ class Lesson:
         if not features:
             return {}
         return await asyncio.to_thread(self._predictor.guesses, await self._bus.objects.get(model.weights), features)
+
+
+def _counted(updates_by_sequence: dict[int, UpdateSubmitted], closed: RoundClosed) -> list[UpdateSubmitted]:
+    """Return the updates that have come in time, and are no outliers."""
+    in_time = [sequence for sequence in updates_by_sequence if sequence <= closed.through]
+    return [updates_by_sequence[sequence] for sequence in in_time if sequence not in closed.outliers]

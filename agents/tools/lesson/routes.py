@@ -1,4 +1,8 @@
-"""The HTTP paths of a lesson. They replace those of the dashboard, whose events would tell a pupil who cheats."""
+"""The HTTP paths of a lesson. They replace those of the dashboard, whose events would tell a pupil who cheats.
+
+In a lesson, the phones of a class train one model. A phone joins with the code from the projector, and gets a *seat*
+with a token of its own. The teacher's page sends orders. All pages follow the lesson by long polling for their view.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +46,9 @@ class LessonRoutes:
     """The endpoints for the teacher's page and the phones."""
 
     def __init__(self, lesson: Lesson, driver: CoreDriver) -> None:
-        self._lesson, self._room, self._driver = lesson, lesson.room, driver
+        self._lesson = lesson
+        self._room = lesson.room
+        self._driver = driver
         self._wrong_codes = Failures(driver.settings.max_failures)
         self._choice = random.SystemRandom()
 
@@ -65,7 +71,7 @@ class LessonRoutes:
             route("POST", "/lesson/join", self._join),
             route("GET", "/lesson/phone", self._phone_view, "train"),
             route("POST", "/lesson/phone", self._report, "train"),
-            *(kept for kept in usual if isinstance(kept, Mount) or getattr(kept, "path", "") in _OF_CLIENTS),
+            *filter(_serves_clients, usual),
         ]
 
     async def _page(self, _: Request) -> Response:
@@ -75,13 +81,15 @@ class LessonRoutes:
         return RedirectResponse(f"./#/join?code={request.path_params['code']}")
 
     async def _teacher_view(self, request: Request) -> Response:
-        scheme, (_, port) = request.url.scheme, request.scope["server"]
+        scheme = request.url.scheme
+        _, port = request.scope["server"]
         # Look again for each request, because the teacher may have switched to another network.
         addresses = [f"{scheme}://{host}:{port}/" for host in network_addresses(self._driver.settings.host)]
         return await self._next_view(request, lambda now: self._room.teacher_view(addresses, now))
 
     async def _order(self, request: Request) -> Response:
-        order, room = (await read_body(request, RootModel[messages.Order])).root, self._room
+        order = (await read_body(request, RootModel[messages.Order])).root
+        room = self._room
         if not isinstance(order, messages.OpenLesson):
             room.check_open()
         match order:
@@ -106,7 +114,9 @@ class LessonRoutes:
     async def _add_photo(self, request: Request) -> Response:
         thing = request.query_params.get("thing", "")
         file = await read_bytes(request, "image/jpeg", MAX_PHOTO_BYTES)
-        await self._lesson.add_photo(int(thing) if thing.isdecimal() and len(thing) == 1 else -1, file)
+        # The classroom refuses -1 like any other index that it does not have.
+        is_digit = thing.isdecimal() and len(thing) == 1
+        await self._lesson.add_photo(int(thing) if is_digit else -1, file)
         return self._done()
 
     async def _photo(self, request: Request) -> Response:
@@ -118,8 +128,10 @@ class LessonRoutes:
         return Response(await self._lesson.kept_model(), 200, headers, "text/html")
 
     async def _join(self, request: Request) -> Response:
-        code = "".join((await read_body(request, messages.Joining)).code.split())
-        now, address = time.monotonic(), address_of(request.scope)
+        joining = await read_body(request, messages.Joining)
+        code = "".join(joining.code.split())
+        now = time.monotonic()
+        address = address_of(request.scope)
         if self._wrong_codes.wait_s(address, now):
             raise LessonError("There were too many wrong codes. Try again in a minute.")
         if not hmac.compare_digest(code.encode(), self._room.code.encode()):
@@ -136,9 +148,10 @@ class LessonRoutes:
     async def _phone_view(self, request: Request) -> Response:
         if (phone := self._room.phones.get(request.scope[GRANT].name)) is None:
             return _no_seat()
-        was = self._room.state_of(phone, now := time.monotonic())
+        now = time.monotonic()
+        state_before = self._room.state_of(phone, now)
         phone.seen = now
-        if was != self._room.state_of(phone, now):
+        if state_before != self._room.state_of(phone, now):
             self._lesson.notify()
         return await self._next_view(request, lambda now: self._room.phone_view(phone, now))
 
@@ -157,13 +170,18 @@ class LessonRoutes:
         """Answer as soon as the view has another tag than ``?after=``, or after ``POLL_S`` seconds."""
         began = time.monotonic()
         while True:
-            view = view_at(now := time.monotonic())
+            now = time.monotonic()
+            view = view_at(now)
             until = began + (_LAST_POLL_S if view.is_over else POLL_S)
             tag = hashlib.sha256(view.model_dump_json().encode()).hexdigest()[:16]
             if tag != request.query_params.get("after") or now >= until:
                 text = view.model_copy(update={"tag": tag}).model_dump_json()
                 return Response(text, 200, _PRIVATE, "application/json")
             await self._lesson.change(until - now)
+
+
+def _serves_clients(route: BaseRoute) -> bool:
+    return isinstance(route, Mount) or getattr(route, "path", "") in _OF_CLIENTS
 
 
 def _no_seat() -> Response:

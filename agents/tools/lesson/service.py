@@ -1,4 +1,8 @@
-"""Serve one lesson after the other. Each has its own broker and agents in a temporary folder, which its end deletes."""
+"""Serve one lesson after the other. Each has its own broker and agents in a temporary folder, which its end deletes.
+
+This is the main loop of ``fedbus lesson``, in which the phones of a class train one model. The next lesson shows what
+was deleted, so that the class sees that nothing of theirs remains.
+"""
 
 from __future__ import annotations
 
@@ -53,8 +57,7 @@ async def serve_lessons(model: Path, host: str, port: int, on_ready: Callable[[s
         raise LessonError(f"{settings.static_dir} has no {PAGE}", hint="build the page: make setup")
     deleted = None
     while True:
-        smallest = 10 ** (CODE_DIGITS - 1)
-        room = Classroom(str(smallest + secrets.randbelow(9 * smallest)), deleted)
+        room = Classroom(_new_code(), deleted)
         with temporary_folder("lesson") as store:
             settings = settings.model_copy(update={"spool_dir": store / "spool", "data_dir": store / "data"})
             port = await _serve(room, model, store, login, settings, on_ready)
@@ -69,6 +72,12 @@ async def serve_lessons(model: Path, host: str, port: int, on_ready: Callable[[s
             test_photos=len(room.test_photos),
             bytes=size,
         )
+
+
+def _new_code() -> str:
+    """Return the random digits with which phones join. The first is not 0, because a path has the code as a number."""
+    smallest = 10 ** (CODE_DIGITS - 1)
+    return str(smallest + secrets.randbelow(9 * smallest))
 
 
 async def _serve(

@@ -129,7 +129,8 @@ def label_held_out(folder: Path, labelling: LabellingSpec, listener: Preparation
     # Imported here, because the client of the API takes seconds to import.
     from fedbus.agents.labeller.label_images import label_dataset, why_unlabelled
 
-    settings, total = LabellerSettings(), len(load_dataset(folder, verify=False))
+    settings = LabellerSettings()
+    total = len(load_dataset(folder, verify=False))
     labelled = listener.run_labeller(
         lambda progress: label_dataset(folder, labelling, settings, progress=progress, drop_unlabelled=True)
     )

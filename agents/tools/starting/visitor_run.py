@@ -139,7 +139,8 @@ def _with_defaults(request: RunRequest) -> RunRequest:
 
 def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListener) -> None:
     """Refuse too many trusted examples, and a class without any, whose answers the gate would all leave out."""
-    trusted, held_out = sources.trusted, sources.held_out
+    trusted = sources.trusted
+    held_out = sources.held_out
     assert trusted is not None
     if len(trusted) > MAX_TRUSTED:
         raise DataMismatchError(
@@ -157,7 +158,8 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
 
 def _labelled(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:
     """Return labelled examples, encoded as visitors encode theirs."""
-    table, scaling = sources.fields.get("table"), sources.fields.get("scaling")
+    table = sources.fields.get("table")
+    scaling = sources.fields.get("scaling")
     manifest = load_manifest(sources.artifacts, verify=False)
     if is_raw(path):
         preparation = Preparation(path, folder, model=sources.artifacts)

@@ -1,6 +1,8 @@
-"""Find a Chromium that works, and build the command of a headless browser whose tabs train without user input.
+"""Set up a headless Chromium whose tabs train without user input, for ``--clients browser:N``.
 
-The browser keeps its files in its own profile, apart from those of the user's own Chromium.
+``find_chromium`` tries the installed browsers with the flags that clients need, so that a broken one gives a clear
+error before a run. ``browser_clients`` returns the command for a supervisor. The browser keeps its files in its own
+profile, apart from those of the user's own Chromium.
 """
 
 from __future__ import annotations
@@ -103,7 +105,7 @@ def find_chromium() -> Path:
             raise ChromiumMissingError(f"FEDBUS_CHROMIUM is set to {chosen}, which is not a file")
         installed = [chosen]
     else:
-        installed = [Path(path) for name in PROGRAMS if (path := shutil.which(name))]
+        installed = [Path(path) for path in map(shutil.which, PROGRAMS) if path]
     if not installed:
         raise ChromiumMissingError(
             "no Chromium found",
@@ -185,8 +187,8 @@ def browser_clients(
     """
     # The page treats ``unseen`` as an alias of ``headless``, and then loads no dashboard.
     parameters = {"autostart": "1", "unseen": "1", "threads": threads, "engine": engine}
-    given = {key: value for key, value in parameters.items() if value}
-    pages = [f"{gateway}/?{urlencode({'client': name} | given)}#token={token}" for name in names]
+    query = {key: value for key, value in parameters.items() if value}
+    pages = [f"{gateway}/?{urlencode({'client': name} | query)}#token={token}" for name in names]
     return Command(
         name=names[0],
         env=browser_environment(profile),
@@ -253,7 +255,8 @@ def start_problem(program: Path, flags: Sequence[str]) -> str:
     """
     with temporary_folder("browser") as folder:
         argv = (str(program), *flags, f"--user-data-dir={folder / 'profile'}", "--dump-dom", "about:blank")
-        page, messages = folder / "page", folder / "messages"
+        page = folder / "page"
+        messages = folder / "messages"
         # Use files, because a helper process that outlives the browser would keep a pipe open.
         with page.open("wb") as stdout, messages.open("wb") as stderr:
             try:
@@ -276,7 +279,9 @@ def start_problem(program: Path, flags: Sequence[str]) -> str:
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         shown = page.read_text(errors="replace")
-        return "" if "<html" in shown else _reason(f"{shown}\n{messages.read_text(errors='replace')}", code)
+        if "<html" in shown:
+            return ""
+        return _reason(f"{shown}\n{messages.read_text(errors='replace')}", code)
 
 
 def _reason(output: str, code: int) -> str:

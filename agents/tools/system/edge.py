@@ -1,7 +1,7 @@
 """Run an edge site on this machine: a broker connected to the hub's broker, a labeller and a gateway.
 
 The hub is the main fedbus instance, which plans the rounds and aggregates the updates of all edges. The examples of the
-site's users stay on this machine.
+edge's users stay on this machine.
 """
 
 from __future__ import annotations
@@ -75,7 +75,8 @@ async def running_edge(
     # These are logins of the edge's own broker. Only that broker's config has the login at the hub.
     passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
     # FEDBUS_GATEWAY_JOIN_TOKEN is ignored here. It may be the hub's token, which must not open the edge's examples.
-    join_token = (agreed and agreed.join_token) or secrets.token_urlsafe(16)
+    earlier_token = agreed.join_token if agreed else ""
+    join_token = earlier_token or secrets.token_urlsafe(16)
     ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
     async with background(keep_broker(store / "link", 0, passwords, ready, hubs=hubs)):
         connection = InstanceInfo(nats_url=(await ready).url, passwords=passwords, join_token=join_token)
@@ -94,7 +95,8 @@ async def running_edge(
 
 async def _wait_for_hub(connection: InstanceInfo, hubs: list[str], say: Callable[[str], object]) -> None:
     """Wait until the hub's streams can be reached through the edge's own broker."""
-    throttled_log, urls = ThrottledLog(say), [urlsplit(hub) for hub in hubs]
+    throttled_log = ThrottledLog(say)
+    urls = [urlsplit(hub) for hub in hubs]
     addresses = ", ".join(f"{url.hostname}:{url.port}" for url in urls)
     while True:
         with contextlib.suppress(TimeoutError):

@@ -80,7 +80,8 @@ def main() -> None:
             os.read(wakeup_reader, 1024)
             _report_exits()
         if 0 in ready:
-            if not (read := os.read(0, 1 << 16)):
+            read = os.read(0, 1 << 16)
+            if not read:
                 return
             *lines, rest = (rest + read).split(b"\n")
             for line in lines:
@@ -100,8 +101,11 @@ def _fork(request: LaunchRequest) -> None:
 
 def _report_exits() -> None:
     with contextlib.suppress(ChildProcessError):
-        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-            _write_line(f"{ended[0]} {os.waitstatus_to_exitcode(ended[1])}")
+        while True:
+            pid, status = os.waitpid(-1, os.WNOHANG)
+            if pid == 0:
+                return
+            _write_line(f"{pid} {os.waitstatus_to_exitcode(status)}")
 
 
 def _write_line(line: str) -> None:
@@ -127,8 +131,12 @@ def _run(request: LaunchRequest) -> NoReturn:
         runpy.run_module(request.module, run_name="__main__", alter_sys=True)
         code = 0
     except SystemExit as end:
-        code = end.code if isinstance(end.code, int) else int(end.code is not None)
-        if isinstance(end.code, str):
+        # As in Python itself, None means success, and a message leaves the code at 1.
+        if isinstance(end.code, int):
+            code = end.code
+        elif end.code is None:
+            code = 0
+        elif isinstance(end.code, str):
             sys.stderr.write(f"{end.code}\n")
     except BaseException:
         traceback.print_exc()

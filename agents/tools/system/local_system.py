@@ -1,15 +1,19 @@
-"""Run the broker, the five agents, the operator's helper and clients on this machine, and export traces if wanted."""
+"""Run a complete fedbus on this machine, for ``fedbus up``, ``fedbus demo`` and ``fedbus.local``.
+
+``running_system`` starts the broker, and then each *agent* (a server process, such as the gateway) under a supervisor.
+Further processes follow if they are needed: clients, an exporter of traces, and the operator's *helper*, which removes
+the masks from the sums of protected runs.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import os
 import secrets
 import socket
 from collections import ChainMap
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -18,17 +22,18 @@ from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import GATEWAY_FILE, HELPERS, InstanceInfo
-from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.settings import MetricsSettings, check_environment
 from fedbus.agents.tools.system import AGENTS
-from fedbus.agents.tools.system.chromium import MOST_TABS, browser_clients
+from fedbus.agents.tools.system.brokers import keep_broker as keep_broker  # MOVED
+from fedbus.agents.tools.system.brokers import running_brokers
 from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.agents.tools.system.local_clients import cache_environment as cache_environment  # MOVED
+from fedbus.agents.tools.system.local_clients import client_commands as client_commands  # MOVED
 from fedbus.agents.tools.system.processes import OWN, Command, Supervisor, launcher, supervisor
 from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
-from fedbus.bus.broker.cluster import choose_members, store_of
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords
-from fedbus.bus.broker.server import EmbeddedServer, Member, check_port_free, embedded_server
+from fedbus.bus.broker.server import check_port_free
 from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import import_package
@@ -37,11 +42,8 @@ from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR
 
 GATEWAY_READY_S = 60.0
 """Seconds in which the gateway must start. Importing its modules takes about one, and much longer on a busy machine."""
-BROKER_PAUSE_S = 0.5
-"""Seconds before a broker that exited is restarted, so that repeated exits do not keep a CPU busy."""
 BROKER_READY_S = 20.0
 """Seconds in which a started broker must answer. The members of a cluster elect a leader first."""
-log = logging.getLogger(__name__)
 
 
 class GatewayNotReadyError(FedbusError):
@@ -180,60 +182,6 @@ def metrics_host() -> str:
     return MetricsSettings().host
 
 
-def client_commands(
-    mix: ClientMix,
-    connection: InstanceInfo,
-    *,
-    store: Path,
-    logs: Path,
-    threads: int | None = None,
-    prefix: str = "",
-    engine: str = "",
-    synthetic: bool = False,
-) -> list[Command]:
-    """Return the commands of the clients of ``mix``, named ``browser-1``, ``native-1`` and so on.
-
-    Browser clients are tabs of one browser, so that each finds what the others have computed with frozen layers.
-
-    Args:
-        mix: how many browser and native clients to start.
-        connection: how to reach the gateway.
-        store: folder for the browsers' profiles and for caches.
-        logs: folder for the clients' logs.
-        threads: threads per client. By default, a single browser client measures which number is fastest, and all other
-            clients use one thread.
-        prefix: put before each client's name.
-        engine: name of the training engine. By default, each client chooses one.
-        synthetic: native clients answer at once without training, for load tests.
-
-    Raises:
-        ChromiumMissingError, ChromiumUnusableError: ``mix`` has browser clients, but this machine cannot run them.
-    """
-    commands = []
-    is_single = mix.browser + mix.native == 1
-    tabs = [f"{prefix}browser-{index}" for index in range(1, mix.browser + 1)]
-    for names in (tabs[at : at + MOST_TABS] for at in range(0, len(tabs), MOST_TABS)):
-        commands.append(
-            browser_clients(
-                names,
-                connection.gateway_url,
-                connection.join_token,
-                profile=(store / "browsers" / names[0]).absolute(),
-                log_path=logs / f"{names[0]}.log",
-                threads=threads or (None if is_single else 1),
-                engine=engine,
-            )
-        )
-    environment = connection.env() | cache_environment(store)
-    for index in range(1, mix.native + 1):
-        name = f"{prefix}native-{index}"
-        argv = [*OWN, "fedbus.agents.client", "--gateway", connection.gateway_url, "--name", name]
-        argv += ["--threads", str(threads or 1), *(["--synthetic"] if synthetic else [])]
-        argv += ["--engine", engine] if engine else []
-        commands.append(Command(name, argv, logs / f"{name}.log", environment, is_client=True))
-    return commands
-
-
 async def make_streams(connection: InstanceInfo, *, replicas: int | None = None) -> None:
     """Create the broker's streams by connecting as operator. Agents may not create them, and wait until they exist.
 
@@ -297,13 +245,13 @@ async def running_system(
     is_traced = check_tracing()
     names = (*agents, *(f"aggregator-{number}" for number in range(2, aggregators + 1)))
     store.mkdir(parents=True, exist_ok=True)
-    join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or (agreed and agreed.join_token)
-    join_token = join_token or secrets.token_urlsafe(16)
+    earlier_token = agreed.join_token if agreed else ""
+    join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or earlier_token or secrets.token_urlsafe(16)
     passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
     edges = None if edges_port is None else (host, edges_port)
     async with (
         launcher() as children,
-        _running_brokers(store / "nats", nats_port, passwords, cluster, edges) as nats_url,
+        running_brokers(store / "nats", nats_port, passwords, cluster, edges) as nats_url,
     ):
         environment = gateway_environment(store, host, gateway_port)
         if metrics_port:
@@ -333,68 +281,10 @@ def _hub_addresses(connection: InstanceInfo, edges: tuple[str, int] | None, clus
     """Return the URLs, with login, to which the brokers of edge sites connect. Return an empty string without edges."""
     if edges is None:
         return ""
-    host = socket.gethostname() if edges[0] in ("0.0.0.0", "::") else edges[0]
-    return ",".join(hub_url(host, edges[1] + index, connection.passwords[EDGE]) for index in range(cluster))
-
-
-@contextlib.asynccontextmanager
-async def _running_brokers(
-    store: Path, port: int, passwords: Mapping[str, str], cluster: int, edges: tuple[str, int] | None
-) -> AsyncIterator[str]:
-    """Run one broker or a cluster, restart brokers that exit, and yield their URLs for agents and commands."""
-    async with contextlib.AsyncExitStack() as stack:
-        urls = []
-        for index, member in enumerate(choose_members(cluster)):
-            ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
-            broker_port = port and port + index
-            edges_address = edges and (edges[0], edges[1] + index)
-            running = keep_broker(store_of(store, member), broker_port, passwords, ready, member, edges=edges_address)
-            await stack.enter_async_context(background(running))
-            urls.append((await ready).url)
-        yield ",".join(urls)
-
-
-async def keep_broker(
-    store: Path,
-    port: int,
-    passwords: Mapping[str, str],
-    ready: asyncio.Future[EmbeddedServer],
-    member: Member | None = None,
-    *,
-    edges: tuple[str, int] | None = None,
-    hubs: Sequence[str] = (),
-) -> None:
-    """Run a broker, and restart it on the same port when it exits.
-
-    Args:
-        store: folder for the broker's data.
-        port: port for agents and commands; 0 picks a free port.
-        passwords: a password for each role.
-        ready: gets the broker when it has started for the first time. If this first start fails, ``ready`` gets the
-            error, and the function returns.
-        member: the broker's settings in a cluster.
-        edges: address and port where brokers of edge sites may connect.
-        hubs: URLs of the hub's brokers, if this broker belongs to an edge site.
-
-    Raises:
-        FedbusError: the broker could not be restarted.
-    """
-    while True:
-        try:
-            async with embedded_server(
-                store, port=port, passwords=passwords, member=member, edges=edges, hubs=hubs
-            ) as server:
-                port = server.port
-                if not ready.done():
-                    ready.set_result(server)
-                code = await server.wait()
-        except FedbusError as error:
-            if ready.done():
-                raise
-            ready.set_exception(error)
-            return
-        log.warning("the broker exited with code %s; restarting it", code)
-        await asyncio.sleep(BROKER_PAUSE_S)
+    host, first_port = edges
+    if host in ("0.0.0.0", "::"):
+        host = socket.gethostname()
+    return ",".join(hub_url(host, first_port + index, connection.passwords[EDGE]) for index in range(cluster))
 
 
 async def _gateway_url(url_file: Path, logs: Path) -> str:
@@ -420,18 +310,3 @@ def check_tracing() -> bool:
         return False
     import_package(TRACE_SENDER, TRACE_EXTRA)
     return True
-
-
-def cache_environment(store: Path) -> dict[str, str]:
-    """Return ``XDG_CACHE_HOME`` with a folder in ``store``, or no variable if this account has a writable cache folder.
-
-    The home of a service account often does not exist or belongs to root.
-    """
-    # `cache_folder` raises RuntimeError if the account has no home.
-    with contextlib.suppress(RuntimeError):
-        cache = cache_folder().parent
-        # Before Python 3.14, `Path.exists` raises an error if this account may not enter a parent folder.
-        nearest = next((folder for folder in (cache, *cache.parents) if os.path.exists(folder)), cache)
-        if cache.is_absolute() and os.access(nearest, os.W_OK | os.X_OK):
-            return {}
-    return {"XDG_CACHE_HOME": str((store / "cache").absolute())}

@@ -1,7 +1,7 @@
-"""Start, supervise, restart and stop the processes of a running fedbus.
+"""Supervise the processes of a running fedbus: restart them when they exit, and stop them at the end.
 
-On Linux, fedbus's own programs are forked from a process that has imported most of their code, because this is faster.
-That process is the fork server (``fedbus.agents.tools.system.fork_server``). All other programs are started as usual.
+They are *agents* (the server processes, without which nothing works) and clients that train. Each appends its output to
+a log file, whose last line explains a failure. ``launching.py`` creates the processes.
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ import logging
 import os
 import shutil
 import signal
-import sys
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from textwrap import shorten
-from typing import Protocol
 
-from fedbus.agents.tools.system.fork_server import LaunchRequest
+from fedbus.agents.tools.system.launching import OWN as OWN  # MOVED
+from fedbus.agents.tools.system.launching import Child
+from fedbus.agents.tools.system.launching import Launcher as Launcher  # MOVED
+from fedbus.agents.tools.system.launching import launcher as launcher  # MOVED
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.disks import is_full, until_room
 from fedbus.bus.process.tasks import background, raise_first
 
@@ -41,9 +41,9 @@ CLIENT_RETRY_S = 60.0
 """Seconds between restarts of a failed client, because the cause, such as a full disk, may pass."""
 REASON_LENGTH = 1000
 """Maximum characters of a process's last line in an error. Chromium's message about its sandbox has 580."""
-OWN = (sys.executable, "-P", "-m")
-"""How the commands of fedbus's own programs begin. The name of the module follows. ``-P`` keeps the current folder off
-the import path, so that a user's file cannot replace a module."""
+_BASE_PAUSE_S = 0.25
+_LONGEST_PAUSE_S = 5.0
+"""The pause before a restart doubles with each quick exit, up to this, so that a crash loop keeps no CPU busy."""
 
 
 class ProcessFailedError(FedbusError):
@@ -85,7 +85,7 @@ class Supervisor:
         self._group = group
         self.children = children
         self._watches: dict[str, asyncio.Task[None]] = {}
-        self._running: dict[str, _Child] = {}
+        self._running: dict[str, Child] = {}
         self._logs: set[Path] = set()
         self._clients: set[str] = set()
         self._failed_clients: set[str] = set()
@@ -126,7 +126,9 @@ class Supervisor:
                         await asyncio.to_thread(_rotate, path)
 
     async def _watch(self, command: Command) -> None:
-        quick_exits, loop = 0, asyncio.get_running_loop()
+        """Run a command again and again, until this is cancelled or ``_fail`` raises."""
+        quick_exits = 0
+        loop = asyncio.get_running_loop()
         while True:
             started_at = time.monotonic()
             recovery = loop.call_later(QUICK_S, self._failed_clients.discard, command.name)
@@ -140,7 +142,8 @@ class Supervisor:
                 log.warning("%s exited with code %s; restarting it once the disk has free space", command.name, code)
                 await until_room(command.log_path.parent)
                 continue
-            quick_exits = quick_exits + 1 if time.monotonic() - started_at < QUICK_S else 1
+            was_quick = time.monotonic() - started_at < QUICK_S
+            quick_exits = quick_exits + 1 if was_quick else 1
             if quick_exits >= MAX_QUICK_EXITS:
                 self._fail(
                     command,
@@ -153,7 +156,7 @@ class Supervisor:
                 await asyncio.sleep(CLIENT_RETRY_S)
                 continue
             log.warning("%s exited with code %s; restarting it", command.name, code)
-            await asyncio.sleep(min(5.0, 0.25 * 2**quick_exits))
+            await asyncio.sleep(min(_LONGEST_PAUSE_S, _BASE_PAUSE_S * 2**quick_exits))
 
     def _fail(self, command: Command, error: ProcessFailedError) -> None:
         """Raise ``error`` if fedbus cannot continue without this process. Otherwise log it, unless it failed before.
@@ -163,7 +166,8 @@ class Supervisor:
         was_running = command.name not in self._failed_clients
         self._failed_clients.add(command.name)
         are_clients_gone = self.needs_clients and self._clients <= self._failed_clients
-        if are_clients_gone if command.is_client else not command.is_optional:
+        is_fatal = are_clients_gone if command.is_client else not command.is_optional
+        if is_fatal:
             raise error
         if was_running:
             log.error(
@@ -213,7 +217,7 @@ def _rotate(path: Path) -> None:
     os.truncate(path, 0)
 
 
-async def _end(name: str, process: _Child) -> None:
+async def _end(name: str, process: Child) -> None:
     """Stop a process and the processes that it started."""
     if process.returncode is not None:
         # The process has exited, but its children may still run.
@@ -245,135 +249,3 @@ def _end_of_log(path: Path) -> str:
         return last_line(path.read_text(errors="replace"))
     except OSError:
         return NO_OUTPUT
-
-
-class _Child(Protocol):
-    """A child process, as far as the supervisor uses it."""
-
-    @property
-    def pid(self) -> int:
-        """Process id."""
-
-    @property
-    def returncode(self) -> int | None:
-        """Exit code, the negative number of the signal that ended the process, or ``None`` while it runs."""
-
-    async def wait(self) -> int:
-        """Wait until the process has ended, and return its exit code."""
-
-
-class ForkedProcess:
-    """A process that the fork server started. It implements ``_Child``."""
-
-    def __init__(self, pid: int) -> None:
-        self.pid = pid
-        self.returncode: int | None = None
-        self._ended = asyncio.Event()
-
-    async def wait(self) -> int:
-        """Wait until the process has ended, and return its exit code."""
-        await self._ended.wait()
-        assert self.returncode is not None
-        return self.returncode
-
-    def set_exited(self, code: int) -> None:
-        """Set the exit code, and release the callers of ``wait``."""
-        self.returncode = code
-        self._ended.set()
-
-
-class _ForkServer:
-    """Client of the fork server process. The process answers requests in the order of their arrival."""
-
-    def __init__(self, process: asyncio.subprocess.Process) -> None:
-        self._process = process
-        self._pending: list[asyncio.Future[ForkedProcess]] = []
-        self._running: dict[int, ForkedProcess] = {}
-
-    async def start(self, request: LaunchRequest) -> ForkedProcess:
-        """Fork a process that runs the requested program.
-
-        Raises:
-            ConnectionError: the fork server has ended.
-        """
-        assert self._process.stdin is not None
-        if self._process.returncode is not None:
-            raise ConnectionResetError
-        answer: asyncio.Future[ForkedProcess] = asyncio.get_running_loop().create_future()
-        self._pending.append(answer)
-        self._process.stdin.write(request.to_line())
-        return await answer
-
-    async def listen(self) -> None:
-        """Read the fork server's answers until it ends. The kernel then kills all processes that it has forked."""
-        assert self._process.stdout is not None
-        async for line in self._process.stdout:
-            pid, _, code = line.decode().partition(" ")
-            if code:
-                self._running.pop(int(pid)).set_exited(int(code))
-            else:
-                forked = self._running[int(pid)] = ForkedProcess(int(pid))
-                answer = self._pending.pop(0)
-                if answer.cancelled():
-                    os.killpg(forked.pid, signal.SIGKILL)
-                else:
-                    answer.set_result(forked)
-        await self._process.wait()
-        for forked in self._running.values():
-            forked.set_exited(-signal.SIGKILL)
-        for answer in self._pending:
-            if not answer.done():
-                answer.set_exception(ConnectionResetError())
-
-
-class Launcher:
-    """Starts child processes. On Linux, the kernel kills them when this process ends."""
-
-    def __init__(self, fork_server: _ForkServer | None) -> None:
-        self._fork_server = fork_server
-
-    def forget_imports(self) -> None:
-        """Stop using the fork server, because it has imported sources that have changed since."""
-        self._fork_server = None
-
-    async def start(self, argv: Sequence[str], environment: Mapping[str, str], log: Path) -> _Child:
-        """Start a process that appends its output to ``log``."""
-        if self._fork_server is not None and tuple(argv[:3]) == OWN:
-            request = LaunchRequest(argv[3], list(argv[4:]), dict(environment), str(log.absolute()))
-            # Start the process as usual if the fork server has ended.
-            with contextlib.suppress(ConnectionError):
-                return await self._fork_server.start(request)
-        with log.open("ab") as output:
-            return await asyncio.create_subprocess_exec(
-                *argv,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                env=environment,
-                start_new_session=True,
-                preexec_fn=die_with_parent,
-            )
-
-
-@contextlib.asynccontextmanager
-async def launcher() -> AsyncIterator[Launcher]:
-    """Yield a launcher, on Linux with a fork server that starts importing the agents at once."""
-    if sys.platform != "linux":
-        yield Launcher(None)
-        return
-    process = await asyncio.create_subprocess_exec(
-        *OWN,
-        "fedbus.agents.tools.system.fork_server",
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        start_new_session=True,
-        preexec_fn=die_with_parent,
-    )
-    fork_server = _ForkServer(process)
-    try:
-        async with background(fork_server.listen()):
-            yield Launcher(fork_server)
-    finally:
-        if process.returncode is None:
-            process.kill()
-        await process.wait()

@@ -1,4 +1,4 @@
-"""Environment variables for the processes that start fedbus on one machine, and for exporting traces."""
+"""Declare the environment variables that commands such as ``fedbus up`` read before they start their processes."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStar
 from fedbus.agents.gateway.request_body import MAX_BODY
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.tools.dashboard.run_control import reachable
+from fedbus.agents.tools.dashboard.invitations import reachable
 from fedbus.agents.tools.dashboard.settings_form import as_command, fields, read_form
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server

@@ -16,7 +16,7 @@ from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
-from fedbus.agents.tools.cli.demo import MOST_RECORDED_BYTES
+from fedbus.agents.tools.cli.demo_outputs import MOST_RECORDED_BYTES
 from fedbus.agents.tools.starting.recommended import ENCODING, recommended_settings, recommended_strategy
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
 from tests.builders import config

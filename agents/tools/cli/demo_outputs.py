@@ -1,0 +1,87 @@
+"""Write the results of ``fedbus demo`` into its folder: the recording, the report and the models."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from fedbus.agents.core.learning.encodings import encoded_size
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.views.best import best_round, rounds_in
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
+from fedbus.agents.tools.analysis.model_export import (
+    INFERENCE,
+    ExportFormat,
+    fetched_model,
+    write_model,
+)
+from fedbus.agents.tools.analysis.summary_recording import record_run
+from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.progress_bar import busy_with
+from fedbus.agents.tools.cli.report import make_report
+from fedbus.agents.tools.cli.run_source import RECORDING
+from fedbus.agents.tools.system.client_mix import ClientMix
+from fedbus.bus.client import Bus
+from fedbus.data.wording import size_text
+
+MOST_RECORDED_BYTES = 256 << 20
+"""Largest size of all updates that a demo records."""
+NEWEST_FOLDER = "newest"
+"""Folder of the newest model, if another one is the best."""
+
+
+def written_models(view: RunView) -> dict[Path, tuple[int, str]]:
+    """Return the round of each model that the demo writes, with a description, by the folder below that of the demo.
+
+    The first one is the best model that a round produced, even if the base model is better. The newest follows, if it
+    is another one.
+    """
+    rounds = {round_.number: round_.evaluation for round_ in view.rounds.values() if round_.published_at}
+    if not rounds:
+        return {}
+    newest = max(rounds)
+    best = best_round(rounds_in(evaluation)[1] for evaluation in rounds.values() if evaluation)
+    if best is None:
+        return {Path(): (newest, f"the model of round {newest}")}
+    is_worse = view.best is not None and view.best.round == 0
+    rank = "the best that was trained" if is_worse else "the best one"
+    models = {Path(): (best.round, f"the model of round {best.round}, {rank}")}
+    if best.round != newest:
+        models[Path(NEWEST_FOLDER)] = (newest, f"the newest model (round {newest})")
+    return models
+
+
+async def write_all(bus: Bus, view: RunView, out: Path, mix: ClientMix, *, photos: bool) -> None:
+    """Write the report, the best model and the newest one, and print the summary of all rounds."""
+    assert view.started is not None
+    models = written_models(view)
+    note = "; ".join(f"{folder / INFERENCE}: {about}" for folder, (_, about) in models.items())
+    await make_report(bus, view.run, out, clients=mix, note=note, photos=photos)
+    console.print(str(out / RECORDING), soft_wrap=True)
+    if not models:
+        console.print(f"no round produced a model, so {INFERENCE} was not written")
+    for folder, (number, _) in models.items():
+        console.print(*await export_round(bus, view.started, number, out, folder), sep="\n", soft_wrap=True)
+
+
+async def export_round(bus: Bus, started: RunStarted, number: int, out: Path, folder: Path) -> list[Path]:
+    """Export the model of a round as ONNX into a folder below ``out``, and return the written files."""
+    with busy_with(f"writing {folder / INFERENCE}"):
+        async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
+            return await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
+
+
+async def record_demo(bus: Bus, view: RunView, path: Path) -> None:
+    """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
+    assert view.started is not None
+    update_size = encoded_size(view.started.config.encoding, view.started.base_model.size // 4)
+    size = update_size * sum(round_.submitted for round_ in view.rounds.values())
+    is_large = size > MOST_RECORDED_BYTES
+    with busy_with(f"writing {path.name}"):
+        await record_run(bus, view.run, path, include="summary" if is_large else "replay")
+    if is_large:
+        console.print(
+            f"{path.name} lacks the updates, which have {size_text(size)} and which only a replay needs",
+            soft_wrap=True,
+        )

@@ -1,0 +1,99 @@
+"""Talk to the gateway from within a process that ``data_jobs.py`` has started for slow work.
+
+The process reads one ``JobRequest`` from its standard input, and writes ``JobStatus`` lines to its standard output. The
+dashboard shows the latest one. The programs that prepare an upload, label its photos, or start a run with visitors each
+pass their work to ``serve``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import time
+from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any, TypeVar
+
+from fedbus.agents.tools.dashboard.data_jobs import (
+    SOURCE,
+    JobProblem,
+    JobRequest,
+    JobStatus,
+)
+from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.garbage import collect_rarely
+from fedbus.data.errors import QuestionError
+from fedbus.data.preparing.options import Preparation
+from fedbus.data.wording import Progress
+
+T = TypeVar("T")
+REPORT_S = 0.2
+"""Seconds between two reports of progress, so that the gateway does not read thousands of them."""
+
+
+class UploadListener(PreparationListener):
+    """Reports progress to the gateway. ``model`` is the name of the model that is built, or that labels."""
+
+    def __init__(self, report: Callable[[JobStatus], None], model: str | None = None) -> None:
+        super().__init__()
+        self._report = report
+        self._model = model
+        self._last = 0.0
+
+    def progress(self, stage: str, done: int, total: int | None) -> None:
+        """Report a count, unless the last report is recent."""
+        if done == total or time.monotonic() > self._last + REPORT_S:
+            self._last = time.monotonic()
+            self._report(JobStatus(stage=stage, done=done, total=total))
+
+    def building(self) -> AbstractContextManager[Callable[[str], None]]:
+        """Report each stage of the build."""
+        return nullcontext(
+            lambda text: self._report(JobStatus(stage=f"downloading and building {self._model}: {text}"))
+        )
+
+    def reading(self, preparation: Preparation) -> AbstractContextManager[Progress]:
+        """Report the counts of each step."""
+        return nullcontext(self.progress)
+
+    def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
+        """Report the count of labelled photos."""
+        stage = f"labelling with {self._model}"
+        return asyncio.run(
+            work(lambda done, total: self._report(JobStatus(is_prepared=True, stage=stage, done=done, total=total)))
+        )
+
+
+def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> None:
+    """Do the work for the request on the standard input, and report its progress and its errors."""
+    collect_rarely()
+    # Libraries may print. Only reports may reach the gateway.
+    reports = os.fdopen(os.dup(1), "w", encoding="utf-8")
+    os.dup2(2, 1)
+
+    def report(content: JobStatus) -> None:
+        # If the gateway has ended, this fails and ends the process.
+        reports.write(f"{content.model_dump_json()}\n")
+        reports.flush()
+
+    request = JobRequest.model_validate_json(sys.stdin.readline())
+    try:
+        work(request, report)
+    except FedbusError as error:
+        report(JobStatus(problem=problem_of(error, request)))
+
+
+def problem_of(error: FedbusError, request: JobRequest) -> JobProblem:
+    """Return an error in the form in which the dashboard gets it."""
+    question = {"option": error.option, "choices": error.choices} if isinstance(error, QuestionError) else {}
+    message = without_folder(error.message, request)
+    hint = without_folder(error.hint, request)
+    return JobProblem.model_validate({"code": error.code, "message": message, "hint": hint, **question})
+
+
+def without_folder(text: str, request: JobRequest) -> str:
+    """Replace paths on the gateway's machine by those on the uploader's device."""
+    source = str(request.folder / SOURCE)
+    return text.replace(f"{source}/", "").replace(source, request.name)

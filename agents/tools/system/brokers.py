@@ -1,0 +1,84 @@
+"""Keep the NATS brokers of this machine running: a single one, the members of a cluster, or that of an edge site.
+
+An *edge site* is another location with a broker of its own, which connects to those of the *hub* as a leaf node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Mapping, Sequence
+from pathlib import Path
+
+from fedbus.bus.broker.cluster import choose_members, store_of
+from fedbus.bus.broker.server import EmbeddedServer, Member, embedded_server
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
+
+BROKER_PAUSE_S = 0.5
+"""Seconds before a broker that exited is restarted, so that repeated exits do not keep a CPU busy."""
+log = logging.getLogger(__name__)
+
+
+@contextlib.asynccontextmanager
+async def running_brokers(
+    store: Path, port: int, passwords: Mapping[str, str], cluster: int, edges: tuple[str, int] | None
+) -> AsyncIterator[str]:
+    """Run ``cluster`` brokers on consecutive ports, and yield their URLs. ``keep_broker`` has the other arguments."""
+    async with contextlib.AsyncExitStack() as stack:
+        urls = []
+        for index, member in enumerate(choose_members(cluster)):
+            ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
+            broker_port = port + index if port else 0
+            edges_address = None
+            if edges is not None:
+                edges_host, first_edges_port = edges
+                edges_address = (edges_host, first_edges_port + index)
+            running = keep_broker(store_of(store, member), broker_port, passwords, ready, member, edges=edges_address)
+            await stack.enter_async_context(background(running))
+            urls.append((await ready).url)
+        yield ",".join(urls)
+
+
+async def keep_broker(
+    store: Path,
+    port: int,
+    passwords: Mapping[str, str],
+    ready: asyncio.Future[EmbeddedServer],
+    member: Member | None = None,
+    *,
+    edges: tuple[str, int] | None = None,
+    hubs: Sequence[str] = (),
+) -> None:
+    """Run a broker, and restart it on the same port when it exits.
+
+    Args:
+        store: folder for the broker's data.
+        port: port for agents and commands; 0 picks a free port.
+        passwords: a password for each role.
+        ready: gets the broker when it has started for the first time. If this first start fails, ``ready`` gets the
+            error, and the function returns.
+        member: the broker's settings in a cluster.
+        edges: address and port where brokers of edge sites may connect.
+        hubs: URLs of the hub's brokers, if this broker belongs to an edge site.
+
+    Raises:
+        FedbusError: the broker could not be restarted.
+    """
+    while True:
+        try:
+            async with embedded_server(
+                store, port=port, passwords=passwords, member=member, edges=edges, hubs=hubs
+            ) as server:
+                port = server.port
+                if not ready.done():
+                    ready.set_result(server)
+                code = await server.wait()
+        except FedbusError as error:
+            if ready.done():
+                raise
+            ready.set_exception(error)
+            return
+        log.warning("the broker exited with code %s; restarting it", code)
+        await asyncio.sleep(BROKER_PAUSE_S)
