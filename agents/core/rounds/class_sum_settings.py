@@ -22,8 +22,10 @@ from fedbus.bus.errors import FedbusError
 OPTION = f"`strategy={CLASS_SUMS}`"
 MAX_FEATURES = 2_560
 """Most inputs of a head. The time to solve it grows with their third power. BERT-base has 2,304."""
-_MOST_LIKE_SITES, _MOST_EXAMPLES_OF_A_VISITOR = 20, 20
+_MOST_LIKE_SITES = 20
 """Up to so many simulated users stand for sites, if each has more examples than a visitor."""
+_MOST_EXAMPLES_OF_A_VISITOR = 20
+"""The default of ``examples_per_user``, which is the limit of a visitor."""
 
 
 class NoLinearHeadError(FedbusError):

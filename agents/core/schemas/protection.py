@@ -20,10 +20,14 @@ OWN_HELPER = "own"
 """Name of the helper that the operator runs. It does not protect anybody from the operator."""
 MAX_HELPERS = 8
 """Most helpers of a run. Each adds noise, and a round needs all of them."""
-DEFAULT_MIN_USERS, DEFAULT_NOISE, DEFAULT_CLIP_NORM, DEFAULT_DELTA = 10, 0.5, 0.3, 1e-5
-"""Defaults of a protected run. Stored runs depend on them, so they must not change.
-
-The norm is rather small: one that is too small slows learning down, and the noise of one that is too large ruins it."""
+DEFAULT_MIN_USERS = 10
+"""Fewest users in a sum. Stored runs depend on this default and on the next three, so none may change."""
+DEFAULT_NOISE = 0.5
+"""Noise multiplier of a run without a budget."""
+DEFAULT_CLIP_NORM = 0.3
+"""This is rather small: a norm that is too small slows learning down, and the noise of one too large ruins it."""
+DEFAULT_DELTA = 1e-5
+"""The δ of (ε, δ)-differential privacy."""
 FEWEST_MASKED_SITES = 3
 """Default of ``masked``. With two sites, each could subtract its own update from the sum."""
 MIN_CLIP_NORM, MAX_CLIP_NORM = 1e-3, 2.0**16

@@ -18,9 +18,12 @@ LARGEST_LOSS = 1e4
 Platform = Literal["browser", "native"]
 MAX_LOSSES = 64
 """Training steps whose loss a client reports. Longer trainings report evenly spread ones, to keep events small."""
-LARGEST_COUNT, LONGEST_S, LARGEST_FLOAT = 10**9, 1e7, 3.5e38
-"""Bounds for values that a client reports about itself and that the gateway cannot check: a number of things, seconds,
-and the magnitude of a float. They keep out values that readers of the events could not display."""
+LARGEST_COUNT = 10**9
+"""Bound for a count that a client reports. The gateway cannot check it, but readers of the events must display it."""
+LONGEST_S = 1e7
+"""The same bound for seconds."""
+LARGEST_FLOAT = 3.5e38
+"""The same bound for the magnitude of a float. It is just above the largest float32."""
 Count = Annotated[int, Field(ge=0, le=LARGEST_COUNT)]
 Prediction = Annotated[int, Field(ge=-LARGEST_COUNT, le=LARGEST_COUNT)]
 Seconds = Annotated[float, Field(ge=0, le=LONGEST_S)]

@@ -38,8 +38,10 @@ FEDNOVA = "fednova"
 """Name of the strategy that depends on how clients take their steps."""
 MAX_PARAMS = 64
 """Most values that a run passes to own code."""
-LEARNING_RATE, LEARNING_RATE_DECAY = 0.05, 0.85
-"""Defaults that suit image classification. The learning rate is multiplied by the decay after each round."""
+LEARNING_RATE = 0.05
+"""A default that suits image classification."""
+LEARNING_RATE_DECAY = 0.85
+"""Default factor by which the learning rate shrinks after each round."""
 DEFAULT_LABEL_MODEL = "gpt-6-luna"
 """Model that labels images by default. Events and exported settings name their model, so a new default changes no old
 run."""

@@ -35,12 +35,16 @@ from fedbus.data.tables.schema import (
 from fedbus.data.tokens import BYTES, PADDING
 from fedbus.data.wording import some_of
 
-SHOWN_CLASSES, SHOWN_COLUMNS, SHOWN_SKIPPED = 100, 500, 50
+SHOWN_CLASSES = 100
+SHOWN_COLUMNS = 500
+SHOWN_SKIPPED = 50
 """Maximum numbers of entries in a summary. More than that is unreadable and would make the summary large."""
 SHOWN_EXAMPLES = {"images": 24, "vectors": 8, "texts": 6, "windows": 6}
 """Number of examples by their kind, so that all of them take about the same space."""
-SHOWN_VALUES, SHOWN_CATEGORIES = 12, 6
-"""Maximum number of columns in the table of examples, and of categories named for a column."""
+SHOWN_VALUES = 12
+"""Maximum number of columns in the table of examples."""
+SHOWN_CATEGORIES = 6
+"""Maximum number of categories that are named for a column."""
 SHOWN_TEXT = 300
 """Maximum characters of a text among the examples."""
 PREVIEW_SIZE = 64

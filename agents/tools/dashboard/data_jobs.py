@@ -20,9 +20,14 @@ from pydantic import ValidationError
 
 from fedbus.bus.schemas.values import Frozen
 
-SOURCE, SUMMARY_FILE, PREPARED_FOLDER, MODEL = "source", "summary.json", "prepared", "model"
-"""Names in the folder of an upload: its files, the summary of the prepared data, their datasets, and a link to the
-folder of their model."""
+SOURCE = "source"
+"""Folder with the uploaded files. This name and the next ones are in the folder of an upload."""
+SUMMARY_FILE = "summary.json"
+"""The summary of the prepared data."""
+PREPARED_FOLDER = "prepared"
+"""Their datasets."""
+MODEL = "model"
+"""A link to the folder of their model."""
 UNLABELLED_FILE = "unlabelled"
 """Name of an empty file in that folder while the held-out photos still need labels of the run's labeller."""
 log = logging.getLogger(__name__)

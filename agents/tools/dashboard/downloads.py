@@ -25,8 +25,10 @@ from fedbus.bus.process.files import temporary_folder
 FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
 WRITER = "fedbus.agents.tools.cli.write_download"
 """The program that writes the files."""
-EXIT_REFUSED, EXIT_UNKNOWN = 3, 4
-"""Its exit codes for a file that it cannot write, and for an unknown run or round. It prints the reason."""
+EXIT_REFUSED = 3
+"""Its exit code for a file that it cannot write. It prints the reason."""
+EXIT_UNKNOWN = 4
+"""Its exit code for an unknown run or round. It prints the reason too."""
 WRITING_S = 300.0
 """Seconds that a request waits for earlier files and for its own."""
 MAX_DOWNLOADS = 4

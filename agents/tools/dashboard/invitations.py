@@ -21,8 +21,10 @@ from fedbus.agents.runtime.run_control.accountability import store_token
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 
-INVITED_CLIENTS, INVITED_H = 20, 12
-"""Number of devices and hours for which an invitation is valid: a class or a workshop, for one day."""
+INVITED_CLIENTS = 20
+"""Devices that can use one invitation: a class or a workshop."""
+INVITED_H = 12
+"""Hours for which an invitation is valid, which cover a working day."""
 
 
 class Invitation(Body):

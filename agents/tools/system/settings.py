@@ -9,8 +9,10 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT
 
-TRACE_EXTRA, TRACE_SENDER = "fedbus[otel]", "opentelemetry.exporter.otlp.proto.http.trace_exporter"
-"""Requirement that installs OpenTelemetry, and its module that sends traces."""
+TRACE_EXTRA = "fedbus[otel]"
+"""Requirement that installs OpenTelemetry."""
+TRACE_SENDER = "opentelemetry.exporter.otlp.proto.http.trace_exporter"
+"""OpenTelemetry's module that sends traces."""
 
 
 class SystemSettings(BaseSettings):
