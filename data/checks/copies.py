@@ -22,7 +22,7 @@ _MIN_SHARE = 0.05
 _MIN_COPIES = 4
 """Fewest copies, because one or two already exceed `_MIN_SHARE` in a small dataset."""
 _MIN_SAME_LABEL = 0.7
-"""Share of the equal examples that must have equal labels. It allows for some copies that were labelled anew."""
+"""Share of the equal examples that must have equal labels. It allows for some copies whose label was changed."""
 _MANY_INPUTS = 15
 """With fewer inputs, filling gaps can make different rows equal, so rows with gaps do not count."""
 _MAX_CHANCE = 0.01
@@ -58,7 +58,8 @@ def _possible_twins(survey: Survey, probes: Indices) -> Indices:
     training_keys = np.einsum("ij,j->i", sketches, weights)
     probe_keys = np.einsum("ij,j->i", sketch_of(survey.examples(probes)), weights)
     order = np.argsort(training_keys)
-    return order[np.searchsorted(training_keys[order], probe_keys).clip(max=len(order) - 1)]
+    ranks = np.searchsorted(training_keys[order], probe_keys).clip(max=len(order) - 1)
+    return np.asarray(order[ranks])
 
 
 def _exceed_chance(survey: Survey, probes: Indices, is_copy: Mask) -> bool:

@@ -108,7 +108,7 @@ def _details_of_outcome(ranked: Sequence[Column], leaks: Sequence[Column]) -> li
     """Return the inputs that would take the place of the leaks, such as the bill beside a treatment.
 
     Evidence: the table has a leak, and a few further inputs explain much of the class.
-    Limits: it also names a strong honest input that stands beside a leak.
+    Limits: it also names a strong honest input in a table with a leak.
     """
     others = [column for column in ranked if column not in leaks]
     details = [column for column in others if column.explained >= _DETAIL]

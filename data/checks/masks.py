@@ -1,4 +1,4 @@
-"""Find segmentation masks that lie beside their photos, and were read as examples of their own.
+"""Find segmentation masks that are stored with their photos, and were read as separate examples.
 
 The *flatness* of an image is the share of its pixel values that equal the one above. It is near 1 for a mask, and much
 lower for a photo, which has noise.
