@@ -157,7 +157,7 @@ class MemoryEstimate(ManifestPart):
     def forward_batch(self) -> int:
         """Maximum number of examples in one forward pass on a CPU.
 
-        Browsers use larger batches, which suit GPUs: see ``browser_client/src/training/manifest.ts``.
+        Browsers use larger batches, which suit GPUs: see ``browser_client/src/training/memory.ts``.
         """
         return max(1, min(_FORWARD_EXAMPLES, _FORWARD_BYTES // self.forward_per_image))
 
