@@ -1,6 +1,6 @@
 """Hold the settings of a run that is not complete yet, as an immutable value with typed access.
 
-A ``RunConfig`` has a valid value for every setting. A ``Draft`` has only those that somebody has chosen so far, so the
+A ``RunConfig`` has a valid value for every setting. A ``Draft`` has only those that were chosen so far, so the
 steps that prepare a run can tell a choice from a default. Each step returns a new draft::
 
     draft = fields.USERS.to(5)
