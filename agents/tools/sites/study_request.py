@@ -115,10 +115,10 @@ def _names(names: Iterable[object]) -> str:
 
 def _data_lines(dataset: RunDataset) -> Iterator[str]:
     """Name every class, category and gap code in full. A coordinator could use any of them to single out a person."""
-    label_line, columns_line = data_lines(dataset, _names)
+    label_line, *column_lines = data_lines(dataset, _names)
     yield label_line
     if dataset.table is None:
-        yield columns_line
+        yield from column_lines
         return
     label = dataset.table.label
     if isinstance(label, ClassLabel) and label.classes != dataset.classes:
