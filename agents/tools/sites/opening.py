@@ -1,6 +1,6 @@
 """Choose how a site works with its data: with a privacy budget, with its own code, or with the run's model.
 
-This is the one place that distinguishes these ways, for the summary of the data and for each run. Each imports its
+The choice is made here, for the summary of the data and for each run. Each way imports its
 modules only when it is chosen, so that a site whose own code reads the data loads no reader of files and no engine.
 """
 

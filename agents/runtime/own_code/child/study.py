@@ -33,6 +33,8 @@ from .tensors import as_array, first_model, split
 from .wrong_result import WrongResult
 
 if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
     from .messages import Metrics, Vector
 
 
@@ -84,7 +86,7 @@ class Study:
         self._held_out = _Part(call.held_out.copy, tuple(call.held_out_labels))
         return Loaded(len(call.training), len(call.held_out))
 
-    def _tensors(self, parameters: Vector) -> Any:
+    def _tensors(self, parameters: Vector) -> dict[str, NDArray[Any]]:
         layout = self._run.layout
         return split(parameters, layout.shapes, layout.dtypes)
 

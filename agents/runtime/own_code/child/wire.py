@@ -6,7 +6,6 @@ Unlike a pickle, this works between any two versions of Python and numpy, and do
 
 from __future__ import annotations
 
-import contextlib
 import json
 import socket
 from collections.abc import Callable, Sequence
@@ -17,6 +16,7 @@ import numpy as np
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
+_LENGTH_BYTES = 8
 _MESSAGE_TYPES: dict[str, type[Message]] = {}
 
 
@@ -44,7 +44,7 @@ class _Head(TypedDict):
 
 def _taken_apart(message: Message) -> tuple[_Head, list[NDArray[Any]]]:
     """Return the head of a message, and its arrays in the order in which they travel."""
-    head = _Head(type=type(message).__name__, values={}, arrays={}, parts={})
+    head: _Head = {"type": type(message).__name__, "values": {}, "arrays": {}, "parts": {}}
     arrays = []
     arrays_of_parts = []
     for name, value in vars(message).items():
@@ -70,15 +70,15 @@ class Wire:
         """Send a message. A contiguous array is not copied."""
         head, arrays = _taken_apart(message)
         text = json.dumps(head).encode()
-        length = len(text).to_bytes(8, "little")
-        self._move(self._socket.send, np.frombuffer(length + text, np.uint8))
+        length = len(text).to_bytes(_LENGTH_BYTES, "little")
+        self._move(self._socket.send, memoryview(length + text))
         for array in arrays:
-            self._move(self._socket.send, array)
+            self._move(self._socket.send, _bytes_of(array))
 
     def receive(self) -> Message:
         """Return the next message. Raise ConnectionError if the other end is closed."""
-        length = self._read_array("<u8", [1]).item()
-        text = self._read_array("u1", [length]).tobytes()
+        length = int.from_bytes(self._read_bytes(_LENGTH_BYTES), "little")
+        text = self._read_bytes(length).decode()
         return self._read_message(json.loads(text))
 
     def _read_message(self, head: _Head) -> Message:
@@ -91,16 +91,26 @@ class Wire:
 
     def _read_array(self, dtype: str, shape: Sequence[int]) -> NDArray[Any]:
         array = np.empty(shape, dtype)
-        self._move(self._socket.recv_into, array)
+        self._move(self._socket.recv_into, _bytes_of(array))
         return array
 
-    def _move(self, transfer: Callable[[memoryview], int], array: Any) -> None:
-        """Send or receive all bytes of an array. ``transfer`` moves some of them, and returns their number."""
-        rest = memoryview(array.ravel().view(np.uint8))
+    def _read_bytes(self, count: int) -> bytearray:
+        content = bytearray(count)
+        self._move(self._socket.recv_into, memoryview(content))
+        return content
+
+    def _move(self, transfer: Callable[[memoryview], int], rest: memoryview) -> None:
+        """Send or receive all bytes of a buffer. ``transfer`` moves some of them, and returns their number."""
         while rest:
             self._check()
-            with contextlib.suppress(socket.timeout):
+            try:
                 count = transfer(rest)
-                if not count:
-                    raise ConnectionResetError
-                rest = rest[count:]
+            except socket.timeout:  # noqa: UP041 (it is no TimeoutError in Python 3.9)
+                continue
+            if not count:
+                raise ConnectionResetError
+            rest = rest[count:]
+
+
+def _bytes_of(array: NDArray[Any]) -> memoryview:
+    return array.ravel().view(np.uint8).data

@@ -169,3 +169,9 @@ def test_a_site_with_a_budget_refuses_class_sums(run: SiteRun) -> None:
     for step in (check_noise, open_learner):
         with pytest.raises(SiteProblemError, match="noise protects only"):
             step(setup, with_sums)
+
+
+def test_a_request_without_a_schema_says_that_the_code_chooses_the_data(run: SiteRun) -> None:
+    dataset = run.dataset.model_copy(update={"table": None, "examples": None})
+    request = run_request(TERMS, replace(run, dataset=dataset), "first")
+    assert "label and columns: the site's own code chooses them" in request.lines
