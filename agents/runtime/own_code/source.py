@@ -26,7 +26,7 @@ FLOWER = "flower:"
 FUNCTIONS = frozenset({"initial", "load", "train", "evaluate", "save"})
 GUIDE = "see docs/guides/own_code.md"
 MAX_MODULES = 10_000
-"""Ends the search for modules if the code lies in a huge folder, such as a home folder."""
+"""Ends the search for modules if the code is in a huge folder, such as a home folder."""
 _HIDDEN_IMPORT = re.compile(rb"\b(importlib|__import__|runpy|sys\.path)\b")
 """Matches code whose statements do not name all modules that it imports."""
 

@@ -64,7 +64,7 @@ def meaning_of(name: str) -> Meaning | None:
 def _seconds_in(unit: str) -> float | None:
     """Return the seconds in a unit of time, or None if it is unknown."""
     unit = unit.lower()
-    # The s of "s" and "ms" is no plural.
+    # The s of "s" and "ms" is not a plural.
     singular = unit.removesuffix("s") if len(unit) > 2 else unit
     return _SECONDS.get(_SPELLINGS.get(singular, singular))
 

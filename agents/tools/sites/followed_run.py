@@ -163,7 +163,7 @@ class FollowedRun:
                 self._fail(error)
             if self.problem is None:
                 return self.feed.finished
-            # A refused message or a missing model can be the first sign of a rewind, and is no problem then.
+            # A refused message or a missing model can be the first sign of a rewind, and then does not count.
             await self.feed.check_history()
         if self.feed.finished is None:
             await self._report(self.problem)
