@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.rounds.plan import round_spec
+from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.runtime.own_code.model import code_digest, write_initial
 from fedbus.agents.tools.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Vector
 from fedbus.agents.tools.sites.opening import open_learner

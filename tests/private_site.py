@@ -16,7 +16,7 @@ from fedbus.agents.core.fits.noisy_plan import ROUNDS
 from fedbus.agents.core.fits.noisy_state import Features, NoisyState, Predictor
 from fedbus.agents.core.fits.study import study_of
 from fedbus.agents.core.privacy.masks import key_stream
-from fedbus.agents.core.rounds.plan import round_spec
+from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.fit_start import write_fit

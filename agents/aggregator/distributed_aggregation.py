@@ -17,7 +17,7 @@ from datetime import UTC, datetime, timedelta
 from fedbus.agents.aggregator.settings import AggregatorSettings
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.partial_sums import Merge, SplitRound, select_aggregators
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.events import AGGREGATOR, Heartbeat, PartialSumReady
 from fedbus.agents.runtime.process import HEARTBEAT_S, own_id
 from fedbus.bus.client import Bus

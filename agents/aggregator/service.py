@@ -15,7 +15,8 @@ from weakref import WeakSet
 from fedbus.agents.aggregator.distributed_aggregation import DistributedAggregation, OnBatch
 from fedbus.agents.core.fits.interface import FitFailedError
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
-from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     ModelPublished,

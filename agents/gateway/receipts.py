@@ -14,7 +14,7 @@ import asyncio
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from fedbus.agents.core.rounds.asynchronous import round_state
+from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundClosed,

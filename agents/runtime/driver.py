@@ -25,9 +25,11 @@ from numpy.typing import NDArray
 from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation, RoundError
-from fedbus.agents.core.rounds.plan import AssignTasks, PlanRound, ReadDataset, RunState, task_spec
+from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, ReadDataset
+from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.server_update import NewArray, in_memory
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.submissions import PendingUpdate
+from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
 from fedbus.agents.core.schemas.fits import FitProgress, FitResult

@@ -16,7 +16,7 @@ from benchmarks.peers import pictures
 from benchmarks.peers.task import SETTINGS, Plan
 from benchmarks.torch_client import seed_for
 from fedbus.agents.core.labels.sources import simulated_labels
-from fedbus.agents.core.rounds.plan import learning_rate_of
+from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources, user_name

@@ -13,7 +13,8 @@ from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation
-from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RoundFailed, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.core.strategies.registry import built_in

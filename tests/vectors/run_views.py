@@ -7,7 +7,7 @@ from typing import Any
 
 from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.helper_rules import statement_for
-from fedbus.agents.core.rounds.state import attempt_of
+from fedbus.agents.core.rounds.submissions import attempt_of
 from fedbus.agents.core.schemas.events import (
     ForkedFrom,
     HelperJoined,

@@ -25,7 +25,7 @@ from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.rounds.answer_round import most_updates_of_visitor
 from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
 from fedbus.agents.core.rounds.settings import uses_methods
-from fedbus.agents.core.rounds.state import is_attempt_of_stream
+from fedbus.agents.core.rounds.submissions import is_attempt_of_stream
 from fedbus.agents.core.rounds.update_checks import Expected
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import (

@@ -1,6 +1,7 @@
-"""The aggregation of one round: which updates to add, which events to publish, and the resulting model.
+"""Aggregate one round: decide which updates to add and which events to publish, and compute the resulting model.
 
-This module does no I/O. A ``Driver`` loads the objects and publishes the results.
+``RoundAggregation`` joins two parts. ``RoundState`` decides from the events which updates count, and ``RoundSum`` holds
+the values of those updates. This module does no I/O. A ``Driver`` loads the objects and publishes the results.
 """
 
 from __future__ import annotations
@@ -12,10 +13,11 @@ from functools import cached_property
 from itertools import islice
 
 from fedbus.agents.core.learning.encodings import Buffer
-from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
 from fedbus.agents.core.rounds.attacks.forging import under_attack
 from fedbus.agents.core.rounds.integer_sum import IntegerSum
+from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.rounds.round_sum import RoundSum
+from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.running_statistics import averaging_statistics
 from fedbus.agents.core.rounds.server_update import (
@@ -25,7 +27,7 @@ from fedbus.agents.core.rounds.server_update import (
     server_update,
 )
 from fedbus.agents.core.rounds.settings import rejects_outliers
-from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, code_of
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, code_of
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.class_sums import HeadCounts
@@ -61,22 +63,26 @@ class RoundAggregation:
         state: which updates count, and when the round closes.
     """
 
-    def __init__(self, started: RunStarted, number: int, state: RoundState | None = None) -> None:
-        self.state = state or round_state(started, number)
-        self._started, self._config = started, started.config
-        self.state.rejects_outliers = rejects_outliers(started.config)
+    def __init__(self, started: RunStarted, number: int) -> None:
+        self.state = round_state(started, number, rejects_outliers=rejects_outliers(started.config))
+        self._started = started
+        self._config = started.config
+        self._sum: RoundSum | None = None
         self._failure: RoundError | None = None
 
-    @cached_property
+    @property
     def sum(self) -> RoundSum:
         """The updates that were added. Readers that only follow the events never create it, nor the strategy."""
-        return protection_of(self._config).new_sum(self._started, self.state, self._strategy_or_error)
+        if self._sum is None:
+            self._sum = protection_of(self._config).new_sum(self._started, self.state, self._strategy_or_error)
+        return self._sum
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
         """Apply one event. Return an update as ``PendingUpdate`` if it counts so far, else as ``Rejection``."""
-        verdict, state = self.state.fold(stored), self.state
-        if stored.event.data is state.closed and any(each.capped_weight for each in state.counted.values()):
-            # Updates were added with the weights that their users had declared.
+        verdict = self.state.fold(stored)
+        has_just_closed = stored.event.data is self.state.closed
+        if has_just_closed and any(pending.capped_weight for pending in self.state.counted.values()):
+            # The updates were added with the weights that their users had declared, so all are added again.
             self.release()
         return verdict
 
@@ -100,8 +106,7 @@ class RoundAggregation:
         if not self.sum.added.keys() <= {pending.sequence for pending in counted}:
             # An update was added and rejected later. Not every accumulator can remove it, so all are added again.
             self.release()
-        added, limit = self.sum.added, self.sum.limit
-        return [each for each in counted if each.sequence not in added or added[each.sequence] != limit.of(each)]
+        return self.sum.outstanding(counted)
 
     def newest(self, count: int) -> list[PendingUpdate]:
         """Return the ``count`` updates that were counted last, in stream order."""
@@ -166,32 +171,45 @@ class RoundAggregation:
         if self._problem and state.open:
             return RoundFailed(run=state.run, round=state.round, reason=self._problem[:500])
         if self._failure is not None and state.plan is not None:
-            text, code = self._failure.message, self._failure.code
-            reason = text if isinstance(self._failure, StrategyBrokenError) else f"the model cannot be made: {text}"
-            return RoundFailed.model_validate(
-                {"run": state.run, "round": state.round, "reason": reason[:500], "code": code}
-            )
+            return self._failed_event(self._failure)
         decision = state.decide(now)
-        if decision is None and state.closed and not self._problem and self.sum.helper_sums is not None:
+        if decision is None and self._can_make_model:
             return MakeModel()
         return decision
+
+    @property
+    def _can_make_model(self) -> bool:
+        if not self.state.closed or self._problem:
+            return False
+        # A masked round also needs the answer of every helper.
+        return self.sum.helper_sums is not None
+
+    def _failed_event(self, error: RoundError) -> RoundFailed:
+        reason = error.message
+        if not isinstance(error, StrategyBrokenError):
+            reason = f"the model cannot be made: {reason}"
+        return RoundFailed.model_validate(
+            {"run": self.state.run, "round": self.state.round, "reason": reason[:500], "code": error.code}
+        )
 
     @property
     def earlier_models(self) -> dict[Ref, float]:
         """The models that ``made`` needs for the running statistics of stale updates, each with its updates' share."""
         if not self._started.batch_norms or self._config.asynchronous is None:
             return {}
-        base, counted, shares = self.required_plan().base_model, self.state.accepted().values(), dict[Ref, float]()
-        total = sum(pending.weight for pending in counted)
+        base = self.required_plan().base_model
+        counted = self.state.accepted().values()
+        total_weight = sum(pending.weight for pending in counted)
+        shares: dict[Ref, float] = {}
         for pending in counted:
-            if pending.weight and (digest := pending.update.base_model) != base.sha256:
-                model, scale = (
-                    base.model_copy(update={"name": f"sha256-{digest}", "sha256": digest}),
-                    self.sum.scale_of(pending),
-                )
-                shares[model] = (
-                    shares.get(model, 0.0) + (1.0 if scale is None else float(scale)) * pending.weight / total
-                )
+            digest = pending.update.base_model
+            if not pending.weight or digest == base.sha256:
+                continue
+            # All models of a run have the same size and bucket, so the digest is enough to refer to one.
+            model = base.model_copy(update={"name": f"sha256-{digest}", "sha256": digest})
+            scale = self.sum.scale_of(pending)
+            factor = 1.0 if scale is None else float(scale)
+            shares[model] = shares.get(model, 0.0) + factor * pending.weight / total_weight
         return shares
 
     def made(
@@ -221,7 +239,8 @@ class RoundAggregation:
                 strategy.
             StrategyBrokenError: the strategy failed. The round gets no model, and ``decide`` returns ``round.failed``.
         """
-        name, number = self._config.strategy, round_since_origin(self._started, self.state.round)
+        name = self._config.strategy
+        number = round_since_origin(self._started, self.state.round)
         try:
             if isinstance(self.sum, IntegerSum):
                 return self.sum.solve(parent, before, sums)
@@ -293,16 +312,12 @@ class RoundAggregation:
 
         Add the ``wanted`` updates again before ``made``. A mean subtracts the update, so it keeps the others.
         """
-        del self.state.counted[pending.update.user]
-        self.sum.subtract(pending, data)
-        self.sum.limit.reset()
-        yield
-        self.state.counted[pending.update.user] = pending
-        self.sum.limit.reset()
+        with self.state.without(pending), self.sum.without(pending, data):
+            yield
 
     def release(self) -> None:
         """Drop all added updates, to free their memory and files."""
-        vars(self).pop("sum", None)
+        self._sum = None
 
     def required_plan(self) -> RoundPlanned:
         """Return the round's plan.
@@ -318,9 +333,8 @@ class RoundAggregation:
     def _strategy_or_error(self) -> AnyStrategy | FedbusError:
         try:
             strategy = create_strategy(self._config.strategy, self._config.strategy_settings)
-            return under_attack(
-                averaging_statistics(strategy, self._started.batch_norms), self._started, self.state.round
-            )
+            strategy = averaging_statistics(strategy, self._started.batch_norms)
+            return under_attack(strategy, self._started, self.state.round)
         except FedbusError as error:
             return error
 

@@ -1,5 +1,8 @@
 """The round of visitors who send class sums. Each answer is sent at once, and counts once.
 
+An *answer* is an example that a visitor of a website has labelled, and *class sums* are the counts and the summed
+features of such examples for each class. A *place* is a task of the round that any visitor may take.
+
 A visitor's update has all of its answers that no earlier round has counted, and *replaces* its earlier update of the
 round. So a browser that is unsure whether an update has arrived simply sends it again. And the round still has one
 update for each visitor, on which the limit of examples, the quorum and the helpers' smallest sum rely.
@@ -11,7 +14,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, attempt_of
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
 from fedbus.agents.core.rounds.visitor_round import VisitorRound
 from fedbus.agents.core.schemas.events import RejectionCode, RoundPlanned, UpdateRejected, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -51,7 +55,7 @@ class FurtherPlaces:
         """Return the further places so far, named like the users of the run's dataset."""
         count = len(self._filled) - len(self._visitors) if number == self._round else 0
         first = self._planned_places + 1
-        return tuple(f"place-{first + at}" for at in range(count))
+        return tuple(f"place-{first + offset}" for offset in range(count))
 
 
 @dataclass

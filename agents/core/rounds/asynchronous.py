@@ -1,67 +1,25 @@
-"""The rounds of an asynchronous run, which make their models from the next updates that arrive.
+"""Decide when a round of an asynchronous run closes. It makes its model from the next updates that arrive.
 
-The task of such an update can be from an earlier round. ``RoundRouter`` decides which round receives an event, and
-``AsynchronousRound`` when that round closes.
+The task of such an update can be from an earlier round. Its *staleness* is the number of rounds since then.
+``RoundRouter`` delivers these updates to the round that is open.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from fedbus.agents.core.rounds.helper_answers import HelperAnswers
-from fedbus.agents.core.rounds.removal_round import RoundWithRemovals, allows_removals, interrupted_round
-from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState, sequence_in
-from fedbus.agents.core.rounds.visitor_round import VisitorRound
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
 from fedbus.agents.core.schemas.events import (
     RejectionCode,
-    RoundClosed,
-    RoundFailed,
     RoundPayload,
     RoundPlanned,
-    RunStarted,
-    TaskAssigned,
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-
-
-def round_state(started: RunStarted, number: int) -> RoundState:
-    """Return the state of round ``number`` before its first event."""
-    config = started.config
-    # Not part of ``Protection``: views and helpers follow rounds too, and should not load the strategies for that.
-    answers = None if config.protection is None else HelperAnswers(config.protection)
-    equal_weights = config.has_equal_weights
-    if config.visitors is not None:
-        period_s = config.visitors.period_s or 0.0
-        round_type = RoundWithRemovals if allows_removals(config) else VisitorRound
-        return round_type(
-            started.run, number, config.quorum, equal_weights=equal_weights, answers=answers, period_s=period_s
-        )
-    if (spec := config.asynchronous) is None:
-        return RoundState(
-            started.run,
-            number,
-            config.quorum,
-            equal_weights=equal_weights,
-            answers=answers,
-            waits_for_all=bool(config.sites),
-        )
-    return AsynchronousRound(
-        started.run,
-        number,
-        config.quorum,
-        equal_weights=equal_weights,
-        answers=answers,
-        period_s=spec.period_s,
-        max_staleness=spec.max_staleness,
-        is_last=number == config.rounds,
-    )
 
 
 @dataclass
@@ -93,8 +51,9 @@ class AsynchronousRound(RoundState):
         return is_earlier or super()._concerns(data)
 
     def _fold_update(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
-        if (known := self.surplus.get(update.user)) is not None and known.sequence == stored.sequence:
-            return known
+        waiting = self.surplus.get(update.user)
+        if waiting is not None and waiting.sequence == stored.sequence:
+            return waiting
         verdict = super()._fold_update(stored, update)
         if isinstance(verdict, PendingUpdate) and self.plan is not None and len(self.counted) > self.plan.quorum:
             self.surplus[update.user] = self.counted.pop(update.user)
@@ -109,7 +68,9 @@ class AsynchronousRound(RoundState):
             return super()._find_rejection(update)
         if not self.open:
             return "stale", "the round had ended"
-        return ("duplicate", "this user's update was submitted before") if self._has(update.user) else (None, "")
+        if self._has(update.user):
+            return "duplicate", "this user's update was submitted before"
+        return None, ""
 
     def _has(self, user: str) -> bool:
         return user in self.counted or user in self.surplus or user in self.excluded
@@ -152,14 +113,18 @@ class AsynchronousRound(RoundState):
         """
         if not self.open or self.plan is None or self.deadline is None:
             return self._failure_of_helpers(now)
-        tasks, counted, fewest = self.plan.tasks, len(self.counted), self._fewest
+        tasks = self.plan.tasks
+        counted = len(self.counted)
+        fewest = self._fewest
         is_assigned = len(self.tasks) >= self.plan.users
         if is_assigned and counted + len(self.excluded) >= tasks:
-            return self._close("all", self._last_counted) if counted >= fewest else self._fail(counted, needed=fewest)
+            if counted < fewest:
+                return self._fail(counted, needed=fewest)
+            return self._close("all", self._last_counted)
         if is_assigned and counted >= self.plan.quorum:
             return self._close("quorum", self._last_counted)
         period_end = self._period_end
-        if period_end is not None and max(now, self.last_time or now) >= period_end:
+        if period_end is not None and self._latest_time(now) >= period_end:
             return self._close("period", self._last_counted)
         if now < self.deadline:
             return None
@@ -196,108 +161,3 @@ class AsynchronousRound(RoundState):
         if not self.open or self.deadline is None:
             return super().next_decision_at()
         return min(self.deadline, self._period_end or self.deadline)
-
-
-class RoundRouter:
-    """Assigns the events of one run to its rounds.
-
-    In a synchronous run, each round receives its own events. In an asynchronous run, an update belongs to the first
-    round that closes with it, whatever round its task is from: ``RoundClosed.through`` separates the updates of two
-    rounds. So the events alone decide, and every reader of the stream gets the same result.
-
-    Pass every event of the run once to ``deliveries``, in stream order.
-    """
-
-    def __init__(self, config: RunConfig) -> None:
-        self._is_asynchronous = config.asynchronous is not None
-        self._allows_removals = allows_removals(config)
-        self._last = config.rounds
-        self._bases: dict[int, str] = {}
-        """SHA-256 of each planned round's base model."""
-        self._open_tasks: set[tuple[int, str]] = set()
-        """Round and user of the tasks without an update."""
-        self._collecting: int | None = None
-        """The round that receives updates now."""
-        self._final: int | None = None
-        """The round after which no other one receives updates."""
-        self._closed: list[tuple[int, int]] = []
-        """For each closed round, the sequence of its last update and its number."""
-        self._undecided: list[tuple[int, Stored]] = []
-        """Events about updates since the last closed round, each with the position that decides on its round."""
-        self._waiting: tuple[Stored, ...] = ()
-        self._refused: dict[int, int] = {}
-        """The own round of each update without an open task, by sequence."""
-
-    def deliveries(self, stored: Stored) -> Iterator[tuple[int, Stored]]:
-        """Yield the events to apply now, each with the number of its round: this one, and those that waited for it."""
-        numbers = self.rounds_of(stored)
-        yield from ((number, stored) for number in numbers)
-        if isinstance(stored.event.data, RoundPlanned):
-            yield from ((number, event) for number in numbers for event in self.waiting())
-
-    def rounds_of(self, stored: Stored) -> tuple[int, ...]:
-        """Return the numbers of the rounds that receive this event. Empty if it belongs to none, or has to wait."""
-        data = stored.event.data
-        if not isinstance(data, RoundPayload) or data.round == 0:
-            return ()
-        if self._allows_removals and (interrupted := interrupted_round(data)):
-            return interrupted, data.round
-        if not self._is_asynchronous:
-            return (data.round,)
-        match data:
-            case RoundPlanned():
-                self._plan(data)
-            case TaskAssigned():
-                self._open_tasks.add((data.round, data.user))
-            case UpdateSubmitted():
-                if (data.round, data.user) not in self._open_tasks or data.base_model != self._bases.get(data.round):
-                    # The own round rejects it, as in a synchronous run.
-                    self._refused[stored.sequence] = data.round
-                    return (data.round,)
-                self._open_tasks.remove((data.round, data.user))
-                return self._collect(stored.sequence, stored)
-            case UpdateRejected():
-                return self._fold_rejection(stored, data)
-            case RoundClosed() | RoundFailed():
-                self._end(data)
-            case _:
-                pass
-        return (data.round,)
-
-    def waiting(self) -> tuple[Stored, ...]:
-        """Return the events that the round planned last has to receive directly after its plan."""
-        return self._waiting
-
-    def _plan(self, data: RoundPlanned) -> None:
-        if data.round not in self._bases:
-            self._bases[data.round] = data.base_model.sha256
-            self._collecting = data.round
-            self._waiting = tuple(event for _, event in self._undecided)
-
-    def _collect(self, position: int, stored: Stored) -> tuple[int, ...]:
-        if self._final is not None:
-            return (self._final,)
-        self._undecided.append((position, stored))
-        return () if self._collecting is None else (self._collecting,)
-
-    def _fold_rejection(self, stored: Stored, data: UpdateRejected) -> tuple[int, ...]:
-        """Return the round of the rejected update, or of a task that no client can do."""
-        if (sequence := sequence_in(data.attempt)) is None:
-            if data.code == "refused":
-                self._open_tasks.discard((data.round, data.user))
-            return self._collect(stored.sequence, stored)
-        if sequence in self._refused:
-            return (self._refused[sequence],)
-        index = bisect_left(self._closed, (sequence, 0))
-        return (self._closed[index][1],) if index < len(self._closed) else self._collect(sequence, stored)
-
-    def _end(self, data: RoundClosed | RoundFailed) -> None:
-        if data.round != self._collecting:
-            return
-        self._collecting = None
-        if isinstance(data, RoundFailed) or data.round >= self._last:
-            self._final = data.round
-            self._undecided = []
-            return
-        self._closed.append((data.through, data.round))
-        self._undecided = [(position, event) for position, event in self._undecided if position > data.through]

@@ -1,4 +1,8 @@
-"""Let the fit of a table solve for its next model from the total of a round."""
+"""Solve for the next model of a fit from the total of a round.
+
+A *fit* is a statistical model of a table, such as a logistic regression. Sites send sums over their rows instead of
+trained weights, and the server takes one step of the solver in each round. ``agents/core/fits`` has the solvers.
+"""
 
 from __future__ import annotations
 
@@ -40,4 +44,4 @@ class FitSum(IntegerSum):
 
 
 class MaskedFitSum(FitSum, MaskedIntegerSum):
-    """The same with masks."""
+    """The total of a fit's round in which the sites have masked their sums."""

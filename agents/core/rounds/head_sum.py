@@ -1,4 +1,9 @@
-"""Check the class sums of a round, with or without masks, and solve for the next head."""
+"""Solve for the next linear head of a frozen encoder from the class sums of a round.
+
+*Class sums* are the counts and the summed features of a user's examples for each class. The run's *memory* is its
+server state, and keeps the sums of all rounds. It stores them as separate *parts*, so that the operator can take a
+round or a visitor out again. ``agents/core/heads`` has the formats and the solver.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,7 @@ from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, Impossi
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
 from fedbus.agents.core.rounds.server_update import AggregatedModel
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.bus.errors import ObjectMissingError
@@ -42,6 +47,7 @@ class HeadSum(IntegerSum):
         return AggregatedModel(model, np.frombuffer(memory.to_bytes(), "<f4"), head=memory.counts)
 
     def _remember(self, memory: HeadMemory, helper_sums: Sequence[Buffer]) -> HeadMemory:
+        """Return the memory with the round's sums. Raise ImpossibleSumsError if no examples can have their total."""
         total = ClassSums.read(self._integers(helper_sums) / UNIT, memory.shape)
         most_of_a_user = self._config.images_per_user if self._config.visitors else MAX_WEIGHT
         total.check(len(self.added) * most_of_a_user)
@@ -63,7 +69,8 @@ class PlainHeadSum(HeadSum):
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
         """Add an update. Raise UpdateSizeError or ImpossibleSumsError if its examples cannot have it."""
         self._check_size(data)
-        update, head = pending.update, self._started.head
+        update = pending.update
+        head = self._started.head
         if head is None:
             raise ObjectMissingError("the start of the run does not describe its head")
         sums = ClassSums.read(np.frombuffer(data, "<i8") / UNIT, HeadShape(head.classes, head.features))

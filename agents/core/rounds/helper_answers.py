@@ -1,4 +1,8 @@
-"""Follow the answers of the helpers in a closed round of a protected run, and decide when the round has to fail."""
+"""Follow the answers of the helpers in a closed round of a protected run, and decide when the round has to fail.
+
+A client hides its update under one random mask for each *helper*, and encrypts each mask's seed for that helper in a
+*seal*. The server can only compute the round's sum once every helper has sent the sum of its masks.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,8 @@ class HelperAnswers:
     @property
     def awaited(self) -> tuple[str, ...]:
         """The helpers whose next answer is missing."""
-        return tuple(name for name in self.spec.helpers if name not in (self.sums if self.are_checked else self.checks))
+        answered = self.sums if self.are_checked else self.checks
+        return tuple(name for name in self.spec.helpers if name not in answered)
 
     @property
     def deadline(self) -> datetime | None:
@@ -65,7 +70,8 @@ class HelperAnswers:
         if self.are_checked and users < self.spec.min_users:
             left = number_of(users, "updates")
             return "too_few", f"the helpers accept the seals of {left}, and need {self.spec.min_users} (--min-users)"
-        if (deadline := self.deadline) is not None and now >= deadline:
+        deadline = self.deadline
+        if deadline is not None and now >= deadline:
             return "helper_missing", (
                 f"a helper did not answer within {self.spec.helper_wait_s:g} s; missing: {', '.join(self.awaited)}; "
                 "the round's updates stay masked (start the helper, then continue: fedbus fork RUN --at ROUND --live)"

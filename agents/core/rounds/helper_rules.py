@@ -1,5 +1,8 @@
 """The rules of a helper: which seals count, and when it reveals a sum of masks.
 
+A client hides its update under one random mask for each helper. It sends the mask's seed in a *seal*, which only that
+helper can open. A helper first reports which seals of a round are bad, and then sends the sum of the other masks.
+
 The events come from the operator, who may lie. A helper therefore relies only on the statement that it has signed, on
 the seals, and on its own record of earlier answers. Whatever the events say, it keeps these promises:
 
@@ -24,7 +27,8 @@ from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import MAX_PARAMETERS, RandomBytes, add_masks, deviation
 from fedbus.agents.core.privacy.noise import MAX_DEVIATION, discrete_gaussian
 from fedbus.agents.core.privacy.seals import SealContext, StatementError, open_seal, verified
-from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
+from fedbus.agents.core.rounds.round_states import round_state
+from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.schemas.events import (
     HelperJoined,
@@ -52,7 +56,8 @@ def statement_for(started: RunStarted, helper: str, seal_key: str) -> Statement:
 
     A seal key belongs to one statement for ever. Store them together, and never make another statement for the key.
     """
-    terms, asynchronous = terms_of(started.config), started.config.asynchronous
+    terms = terms_of(started.config)
+    asynchronous = started.config.asynchronous
     return Statement(
         run=started.run,
         config=started.config_digest,
@@ -165,7 +170,10 @@ class HelperRun:
         noise_source: Callable[[int], RandomBytes],
         answered: Iterable[AnsweredRound] = (),
     ) -> None:
-        self._started, self._statement, self._seed_of, self._noise_source = started, statement, seed_of, noise_source
+        self._started = started
+        self._statement = statement
+        self._seed_of = seed_of
+        self._noise_source = noise_source
         self._router = RoundRouter(started.config)
         self._rounds: dict[int, RoundState] = {}
         self._spec_refs: dict[int, Ref] = {}
@@ -185,7 +193,8 @@ class HelperRun:
 
     def fold(self, stored: Stored) -> None:
         """Apply one event of the run."""
-        if isinstance(data := stored.event.data, RoundPlanned):
+        data = stored.event.data
+        if isinstance(data, RoundPlanned):
             self._spec_refs.setdefault(data.round, data.spec)
         for number, event in self._router.deliveries(stored):
             if number not in self._done:
@@ -213,15 +222,19 @@ class HelperRun:
         for number, state in list(self._rounds.items()):
             if state.answers is None or name in state.answers.sums:
                 self._finish(number)
-            elif state.closed is not None and (action := self._decide_on(state)) is not None:
-                return action
+            elif state.closed is not None:
+                action = self._decide_on(state)
+                if action is not None:
+                    return action
         return None
 
     def _decide_on(self, state: RoundState) -> HelperAction | None:
+        """Return the next action for a closed round, or None while the helper waits for the checks of the others."""
         assert state.answers is not None
-        number, record = state.round, self._answered.get(state.round)
-        needs_check = record is None and number not in self._checked
-        needs_check &= self._statement.helper not in state.answers.checks
+        number = state.round
+        record = self._answered.get(state.round)
+        has_checked = number in self._checked or self._statement.helper in state.answers.checks
+        needs_check = record is None and not has_checked
         if not needs_check and not state.answers.are_checked:
             return None
         if record is not None:
@@ -231,7 +244,8 @@ class HelperRun:
             return SendAgain(record)
         updates = {user: pending.update for user, pending in state.accepted().items()}
         for task_round in sorted({update.round for update in updates.values()}):
-            if (ref := self._spec_refs.get(task_round)) is not None and ref.sha256 not in self._specs:
+            ref = self._spec_refs.get(task_round)
+            if ref is not None and ref.sha256 not in self._specs:
                 return ReadSpec(ref)
         seeds = {user: self._seed(update, number) for user, update in updates.items()}
         bad = tuple(user for user, seed in seeds.items() if seed is None)
@@ -239,37 +253,49 @@ class HelperRun:
             self._checked.add(number)
             return self._check(number, bad, [update for user, update in updates.items() if seeds[user] is not None])
         self._finish(number)
-        problem = f"the update of {bad[0]} may not count" if bad else self._problem(updates.values())
-        if problem or len(updates) < self._statement.min_users:
-            return Refusal(number, problem or f"the round has {len(updates)} of {self._statement.min_users} users")
+        if bad:
+            return Refusal(number, f"the update of {bad[0]} may not count")
+        if problem := self._problem(updates.values()):
+            return Refusal(number, problem)
+        if len(updates) < self._statement.min_users:
+            return Refusal(number, f"the round has {len(updates)} of {self._statement.min_users} users")
         return self._answer(state, updates, [seed for seed in seeds.values() if seed])
 
     def _check(self, number: int, bad: tuple[str, ...], good: Iterable[UpdateSubmitted]) -> SealsChecked:
         refusal = f"{len(bad):,} seals are bad" if len(bad) > MAX_BAD_SEALS else self._problem(good)
-        run, name = self._statement.run, self._statement.helper
+        run = self._statement.run
+        name = self._statement.helper
         return SealsChecked(run=run, round=number, helper=name, bad=() if refusal else bad, refusal=refusal)
 
     def _seed(self, update: UpdateSubmitted, number: int) -> bytes | None:
         """Return the seed of an update that may count in round ``number``, or else None."""
-        promised, ref = self._statement, self._spec_refs.get(update.round)
-        if (
-            ref is None
-            or (spec := self._specs[ref.sha256]) is None
-            or spec.protection is None
-            or not 0 <= number - update.round <= promised.max_staleness
-            or (update.user, update.round) in self._counted_tasks
-            or self._participations[update.user] >= promised.max_participations
-        ):
+        ref = self._spec_refs.get(update.round)
+        if ref is None:
             return None
-        context = SealContext(promised.run, update.round, update.user, promised.helper, ref.sha256)
-        if (key := (number, update.seals, context)) not in self._seeds:
+        spec = self._specs[ref.sha256]
+        if spec is None or spec.protection is None or not self._promise_allows(update, number):
+            return None
+        context = SealContext(self._statement.run, update.round, update.user, self._statement.helper, ref.sha256)
+        key = (number, update.seals, context)
+        if key not in self._seeds:
             self._seeds[key] = self._seed_of(update, context)
         return self._seeds[key]
 
+    def _promise_allows(self, update: UpdateSubmitted, number: int) -> bool:
+        """Return whether the signed statement lets this update count in round ``number``."""
+        is_recent = 0 <= number - update.round <= self._statement.max_staleness
+        is_unused = (update.user, update.round) not in self._counted_tasks
+        has_budget = self._participations[update.user] < self._statement.max_participations
+        return is_recent and is_unused and has_budget
+
     def _shapes(self, updates: Iterable[UpdateSubmitted]) -> set[tuple[int, float]]:
         """Return the numbers of parameters and the largest norms of updates with good seals."""
-        specs = (self._specs[self._spec_refs[number].sha256] for number in {update.round for update in updates})
-        return {(spec.values, spec.protection.clip_norm) for spec in specs if spec and spec.protection}
+        shapes = set()
+        for task_round in {update.round for update in updates}:
+            spec = self._specs[self._spec_refs[task_round].sha256]
+            if spec and spec.protection:
+                shapes.add((spec.values, spec.protection.clip_norm))
+        return shapes
 
     def _problem(self, updates: Iterable[UpdateSubmitted]) -> str:
         """Return why the helper cannot add the masks of these updates, or an empty text."""
@@ -284,6 +310,7 @@ class HelperRun:
         return ""
 
     def _answer(self, state: RoundState, updates: Mapping[str, UpdateSubmitted], seeds: Iterable[bytes]) -> NewAnswer:
+        """Return the sum of the masks with new noise, and record that the round has its answer."""
         ((parameters, clip_norm),) = self._shapes(updates.values())
         sigma = deviation(self._statement.noise, clip_norm)
         total = discrete_gaussian(self._noise_source(state.round), sigma, parameters + REPORT_LENGTH).view(np.uint64)

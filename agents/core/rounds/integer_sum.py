@@ -1,4 +1,8 @@
-"""Add updates that are sums over examples as integers, with or without masks."""
+"""Add updates that are sums over examples, with or without masks.
+
+In fits of tables and in runs with class sums, users send fixed-point statistics instead of changes of weights. The
+server adds them exactly, and a subclass solves for the model: ``FitSum`` or ``HeadSum``.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +17,10 @@ from fedbus.agents.core.fits.interface import Integers
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateSizeError, encoded_size
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.rounds.round_sum import RoundSum
-from fedbus.agents.core.rounds.server_update import AggregatedModel, NormLimit
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.server_update import AggregatedModel
+from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import MaskedRoundSum, UnusableSumError, without_masks
+from fedbus.agents.core.rounds.update_scaling import NormLimit
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM, RoundPrivacy
 
 
@@ -54,13 +59,13 @@ class IntegerSum(RoundSum, ABC):
 
 
 class MaskedIntegerSum(IntegerSum, MaskedRoundSum):
-    """The same with masks. They cancel exactly, so the total has the same bits as without them."""
+    """The total of masked sums. The masks cancel exactly, so it has the same bits as without them."""
 
     def _integers(self, helper_sums: Sequence[Buffer]) -> Integers:
         terms = terms_of(self._config)
         self._check_inputs_of_helpers()
         total = without_masks(self._total, helper_sums, len(terms.helpers))
-        # Owners send zeros in place of a report.
+        # Users of such runs send zeros in place of their accuracy and loss, so any other value is left of a mask.
         if total[-REPORT_LENGTH:].any():
             raise UnusableSumError("the masks of the round do not cancel")
         self.privacy = RoundPrivacy(noise=0, clip_norm=self._config.clip_norm or MAX_CLIP_NORM, delta=terms.delta)

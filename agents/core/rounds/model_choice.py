@@ -111,7 +111,8 @@ class ModelChoice:
         head = self.models[self.newest].head
         if head is None:
             return {}
-        gone_rounds, gone_visitors = set[int](), frozenset[str]()
+        gone_rounds = set[int]()
+        gone_visitors = frozenset[str]()
         rounds = {}
         for number in self._ancestry(head.first_removable):
             if removal := self.taken_out.get(number):
@@ -134,18 +135,23 @@ class ModelChoice:
             self.taken_out[plan.round] = plan.without
         origin = self.round_of(plan.base_model)
         if plan.round in self._requested or origin != self.newest:
-            self.newest = self._best = self.went_back[plan.round] = origin
+            self.went_back[plan.round] = origin
+            self.newest = origin
+            self._best = origin
             self._decided = plan.round - 1
             self._share(origin)
             # Another program can start a round from a model that this run has not made.
             self.weights = plan.base_model
 
     def _fold_model(self, published: ModelPublished) -> None:
-        number, head = published.round, published.head
+        number = published.round
+        head = published.head
         answers = head.answers if head else self.models[self.newest].answers + published.examples
         sums = published.server_state if head else None
         self.models[number] = RoundModel(published.model, self.newest, answers, head, sums)
-        self.newest = self._ended = self._made_in[published.model.sha256] = number
+        self._made_in[published.model.sha256] = number
+        self.newest = number
+        self._ended = number
         if self._waits_for_scores:
             self.held_back[number] = "unevaluated"
             self._follow_removals()
@@ -153,9 +159,11 @@ class ModelChoice:
             self._share(number)
 
     def _fold_score(self, evaluated: ModelEvaluated) -> None:
-        number, criterion = evaluated.round, deciding_criterion(evaluated)
+        number = evaluated.round
+        criterion = deciding_criterion(evaluated)
         self._merits[0] = criterion.merit(evaluated.base)
-        self._merits[number] = merit = criterion.merit(evaluated.updated)
+        merit = criterion.merit(evaluated.updated)
+        self._merits[number] = merit
         if self.held_back.pop(number, None) is None:
             return
         # The operator can choose a model without a score. The base model always has one.
@@ -177,6 +185,8 @@ class ModelChoice:
                 self._share(number)
 
     def _share(self, number: int) -> None:
-        self.round, self.weights = number, self.models[number].weights
+        """Give the model of this round to the pages."""
+        self.round = number
+        self.weights = self.models[number].weights
         self._decided = max(self._decided, number)
         self.held_back.pop(number, None)

@@ -1,4 +1,4 @@
-"""Track which runs are open, and explain why the others start no more rounds.
+"""Track which runs are open, and decide when the dispatcher publishes a checkpoint.
 
 A checkpoint is an event that lists the open runs. With it, a starting agent need not read the events of all finished
 runs. A checkpoint depends only on the events before it, so every dispatcher computes the same one. It stays valid,
@@ -45,7 +45,7 @@ class OpenRuns:
                 self._ended += 1
                 # If too many runs are open for one event, try again when the next run finishes.
                 if self._ended >= SETTLE_EVERY and len(self._open) <= MAX_OPEN_RUNS:
-                    still_open = tuple(OpenRun(run=run, sequence=at) for run, at in self._open.items())
+                    still_open = tuple(OpenRun(run=run, sequence=start) for run, start in self._open.items())
                     self.due = OpenRunsCheckpoint(run=data.run, sequence=stored.sequence, open=still_open)
             case OpenRunsCheckpoint() as data:
                 self._ended = 0
@@ -53,13 +53,3 @@ class OpenRuns:
                     self.due = None
             case _:
                 pass
-
-
-def finished_run_sentence(run: str, finished: RunFinished) -> str:
-    """Return the sentence for a run that has ended, with the reason if one is known."""
-    return f"run {run} is {finished.status}" + (f": {finished.reason}" if finished.reason else "")
-
-
-def unknown_run_sentence(run: str) -> str:
-    """Return the sentence for a run that does not exist."""
-    return f"there is no run {run!r} on this bus"

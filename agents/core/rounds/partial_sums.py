@@ -16,7 +16,7 @@ from typing import Literal
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.events import PartialSumReady
 from fedbus.bus.schemas.values import Ref
 
@@ -78,15 +78,15 @@ class SplitRound:
 
     Args:
         members: the aggregators that split the round, as returned by ``select_aggregators``.
-        own: the id of this aggregator, which need not be a member.
+        own_id: the id of this aggregator, which need not be a member.
         now: the current time.
     """
 
-    def __init__(self, aggregation: RoundAggregation, members: Sequence[str], own: str, now: datetime) -> None:
+    def __init__(self, aggregation: RoundAggregation, members: Sequence[str], own_id: str, now: datetime) -> None:
         self._aggregation = aggregation
         self._members = members
-        self._own = own
-        self._index = members.index(own) if own in members else len(members)
+        self._own = own_id
+        self._index = members.index(own_id) if own_id in members else len(members)
         self._adds_all = False
         self._has_merged = False
         self._own_sum: Ref | None = None
@@ -100,13 +100,16 @@ class SplitRound:
     def wanted(self) -> list[PendingUpdate]:
         """Return the updates that this aggregator has to add now, in stream order."""
         updates = self._aggregation.wanted()
-        return [pending for pending in updates if self._adds_all or self._member_for(pending) == self._index]
+        if self._adds_all:
+            return updates
+        return [pending for pending in updates if self._member_for(pending) == self._index]
 
     def receive(self, report: PartialSumReady, now: datetime) -> bool:
         """Apply the progress report of another aggregator. Return whether it differs from its previous one."""
         if self._reports.get(report.aggregator) == report:
             return False
-        self._reports[report.aggregator], self._last_progress = report, now
+        self._reports[report.aggregator] = report
+        self._last_progress = now
         return True
 
     def sum_stored(self, total: Ref) -> None:
@@ -142,14 +145,16 @@ class SplitRound:
         Args:
             alive: the aggregators with a recent heartbeat.
         """
-        missing = self._aggregation.wanted()
+        awaited = self._aggregation.wanted()
         is_closed = self._aggregation.state.closed is not None
-        # To close the round, it is enough that another aggregator has added an update. The model also needs its sum.
-        awaited = missing if is_closed else [pending for pending in missing if not self._is_added_elsewhere(pending)]
+        if not is_closed:
+            # To close the round, it is enough that another aggregator has added an update. The model needs its sum.
+            awaited = [pending for pending in awaited if not self._is_added_elsewhere(pending)]
         if not awaited:
             return "decide"
         if (is_closed, awaited[0].sequence) != self._awaited:
-            self._awaited, self._last_progress = (is_closed, awaited[0].sequence), now
+            self._awaited = (is_closed, awaited[0].sequence)
+            self._last_progress = now
         # The first live member does the remaining work. Each later one takes over one timeout after the one before it.
         turn = sum(member in alive for member in self._members[: self._index])
         if is_closed and turn and self._has_own_part_only() and self._own_sum is None:
@@ -160,7 +165,9 @@ class SplitRound:
                     self._has_merged = True
                     return merge
         is_dead = any(self._members[self._member_for(pending)] not in alive for pending in awaited)
-        if now < self._last_progress + (turn + (not is_dead)) * PROGRESS_TIMEOUT:
+        # A member that is alive gets one timeout to finish its own part. Nobody waits for a dead one.
+        timeouts = turn if is_dead else turn + 1
+        if now < self._last_progress + timeouts * PROGRESS_TIMEOUT:
             return "wait"
         self._adds_all = True
         return "add"
@@ -174,8 +181,12 @@ class SplitRound:
         A report counts only once this aggregator has read the stream as far as the report covers it. Otherwise, it may
         not know yet that the other aggregator rejected the update.
         """
-        at, read = pending.sequence, self._aggregation.state.last_sequence
-        return any(at % report.of == report.share and at <= report.through <= read for report in self._reports.values())
+        last_read = self._aggregation.state.last_sequence
+        for report in self._reports.values():
+            is_in_share = pending.sequence % report.of == report.share
+            if is_in_share and pending.sequence <= report.through <= last_read:
+                return True
+        return False
 
     def _has_own_part_only(self) -> bool:
         """Return whether this aggregator's sum has its own part of the updates and nothing else, and is not empty."""
@@ -189,4 +200,6 @@ class SplitRound:
             return None
         counted = self._aggregation.state.counted.values()
         updates = [pending for pending in counted if pending.sequence % report.of == report.share]
-        return Merge(report.sum, updates) if updates and not any(map(self._aggregation.sum.has, updates)) else None
+        if not updates or any(map(self._aggregation.sum.has, updates)):
+            return None
+        return Merge(report.sum, updates)

@@ -5,32 +5,35 @@ carries it out, and the resulting events come back through ``fold``.
 
 ``round.started`` only requests a round, so that any program can publish it without knowing the users or the base model.
 The dispatcher decides these in ``round.planned``, which is written once, so two dispatchers cannot plan differently.
+
+A simulated user gets a task once the labeller has labelled its examples. A *real user* keeps its examples, and needs no
+labels. It is a site, or a *place* that any visitor of a website may take.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Literal
 
-import numpy as np
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.limits import value_bound
-from fedbus.agents.core.learning.local_method import corrects_steps
 from fedbus.agents.core.rounds.answer_round import FurtherPlaces
-from fedbus.agents.core.rounds.open_runs import finished_run_sentence
+from fedbus.agents.core.rounds.busy_users import BusyUsers
+from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
+from fedbus.agents.core.rounds.progress import PROGRESS_EVENTS, RoundProgress
 from fedbus.agents.core.rounds.removal_round import allows_removals
 from fedbus.agents.core.rounds.run_protection import protection_of
+from fedbus.agents.core.rounds.run_sentences import finished_run_sentence
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.rounds.task_labels import with_task_labels
+from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.rounds.user_selection import (
-    BusyUsers,
     derived_seed,
     random_generator,
     round_since_origin,
@@ -38,7 +41,6 @@ from fedbus.agents.core.rounds.user_selection import (
     without_dropped,
 )
 from fedbus.agents.core.rounds.user_states import UserStates
-from fedbus.agents.core.schemas.class_sums import Removal
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     FROM_IMAGES,
@@ -47,9 +49,7 @@ from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
-    RoundClosed,
     RoundFailed,
-    RoundPayload,
     RoundPlanned,
     RoundStarted,
     RunFinished,
@@ -59,140 +59,17 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, WAITING
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
+from fedbus.agents.core.schemas.run_config import SCAFFOLD
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.spelling import as_options
-from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES, place_name
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
-MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
-"""The smallest normal float32: clients compute in float32, where a smaller learning rate could become 0."""
-_PROGRESS_EVENTS = (
-    RoundStarted,
-    RoundPlanned,
-    TaskAssigned,
-    RoundClosed,
-    RoundFailed,
-    ModelPublished,
-    ModelEvaluated,
-    EvaluationFailed,
-)
-"""The events that change a ``RoundProgress``."""
-
-
-@dataclass(frozen=True)
-class ReadDataset:
-    """Read the run's dataset object and pass it to ``RunState.open``. If it is lost, set ``RunState.problem``."""
-
-    dataset: Ref
-
-
-@dataclass(frozen=True)
-class PlanRound:
-    """Plan a round: store the settings of its tasks as an object, and publish the event that ``planned`` returns.
-
-    Attributes:
-        users: the users who get a task.
-        quorum: the number of updates that close the round.
-        server_state: the vectors that the strategy keeps between rounds, such as momentum, if any.
-        largest_value: the largest allowed magnitude of a value in an update.
-        carried: the number of open tasks of earlier rounds whose updates can count, in asynchronous runs.
-        sums: the number of integers in an update, in fits and with class sums.
-        without: the answers that the round takes out of the class sums.
-    """
-
-    started: RoundStarted
-    base_model: Ref
-    users: tuple[str, ...]
-    quorum: int
-    learning_rate: float
-    deadline_s: float
-    server_state: Ref | None
-    largest_value: float
-    carried: int = 0
-    terms: RoundTerms = field(default_factory=RoundTerms)
-    sums: int = 0
-    without: Removal | None = None
-
-    def planned(self, spec: Ref, now: datetime) -> RoundPlanned:
-        """Return the event that opens the round. Its deadline is counted from ``now``."""
-        return RoundPlanned(
-            run=self.started.run,
-            round=self.started.round,
-            base_model=self.base_model,
-            spec=spec,
-            users=len(self.users),
-            carried=self.carried,
-            quorum=self.quorum,
-            learning_rate=self.learning_rate,
-            deadline=now + timedelta(seconds=self.deadline_s),
-            deadline_s=self.deadline_s,
-            server_state=self.server_state,
-            largest_value=self.largest_value,
-            protection=self.terms.planned,
-            sums=self.sums,
-            without=self.without,
-        )
-
-    def failed(self, reason: str) -> RoundFailed:
-        """Return the event for a round that cannot be planned."""
-        text = f"the round cannot be planned: {reason}"[:500]
-        return RoundFailed(run=self.started.run, round=self.started.round, reason=text)
-
-
-@dataclass(frozen=True)
-class AssignTasks:
-    """Publish these events, which assign one task each."""
-
-    tasks: tuple[TaskAssigned, ...]
-
-
-Intent = ReadDataset | PlanRound | AssignTasks | Payload
-"""An action of the dispatcher. A payload is an event to publish."""
-
-
-@dataclass
-class RoundProgress:
-    """The events of one round so far. ``since`` is the time of the first one."""
-
-    since: datetime
-    started: RoundStarted | None = None
-    planned: RoundPlanned | None = None
-    assigned: set[str] = field(default_factory=set)
-    closed: bool = False
-    failed: RoundFailed | None = None
-    published: ModelPublished | None = None
-    evaluated: bool = False
-    evaluation_failed: EvaluationFailed | None = None
-
-    def fold(self, data: RoundPayload) -> None:
-        """Apply one event of this round. Applying it twice changes nothing."""
-        match data:
-            case RoundStarted():
-                self.started = self.started or data
-            case RoundPlanned():
-                self.planned = self.planned or data
-            case TaskAssigned():
-                self.assigned.add(data.user)
-            case RoundClosed():
-                self.closed = True
-            case RoundFailed():
-                if self.published is None:
-                    self.failed = self.failed or data
-            case ModelPublished():
-                if self.failed is None:
-                    self.published = self.published or data
-            case ModelEvaluated():
-                self.evaluated = True
-            case EvaluationFailed():
-                self.evaluation_failed = self.evaluation_failed or data
-            case _:
-                pass
+_ROUNDING = 1e-9
+"""Subtracted before rounding up, because a product such as 0.07 * 100 is slightly above 7 in floating point."""
 
 
 @dataclass
@@ -231,9 +108,10 @@ class RunState:
         self.states.are_controls = self.started.config.strategy == SCAFFOLD
         if (spec := self.started.config.asynchronous) is not None:
             self._busy = BusyUsers(spec.max_staleness)
-        self.budget = protection_of(self.started.config).new_budget(
-            self.started, lambda at: self.rounds[at].assigned if at in self.rounds else ()
-        )
+        self.budget = protection_of(self.started.config).new_budget(self.started, self._assigned_in)
+
+    def _assigned_in(self, number: int) -> Collection[str]:
+        return self.rounds[number].assigned if number in self.rounds else ()
 
     @property
     def run(self) -> str:
@@ -275,7 +153,7 @@ class RunState:
             self.budget.join(data)
         elif isinstance(data, RunFinished):
             self.finished = self.finished or data
-        elif isinstance(data, _PROGRESS_EVENTS):
+        elif isinstance(data, PROGRESS_EVENTS):
             self.rounds.setdefault(data.round, RoundProgress(stored.time)).fold(data)
             if isinstance(data, ModelEvaluated | EvaluationFailed):
                 self.stop.fold(data)
@@ -292,17 +170,23 @@ class RunState:
         if number > rounds:
             return f"run {self.run} has {number_of(rounds, 'rounds')}, there is no round {number}"
         current = self._current_round()
-        if (progress := self.rounds.get(current)) is not None and progress.failed is not None:
+        progress = self.rounds.get(current)
+        if progress is not None and progress.failed is not None:
             return f"round {current} of run {self.run} has failed: {progress.failed.reason}"[:500]
         is_running = progress is not None and progress.started is not None
-        if number > current + is_running:
+        highest_allowed = current + 1 if is_running else current
+        if number > highest_allowed:
             return f"round {number} of run {self.run} cannot come next: round {current} has no model yet"
         return None
 
     def _current_round(self) -> int:
         """Return the first round that has no model, and that the run has not dropped."""
-        while (progress := self.rounds.get(self._next_round)) and (progress.published or self._is_dropped(progress)):
-            self._next_round, self._last_model = self._next_round + 1, progress.published or self._last_model
+        while progress := self.rounds.get(self._next_round):
+            if progress.published:
+                self._last_model = progress.published
+            elif not self._is_dropped(progress):
+                break
+            self._next_round += 1
         return self._next_round
 
     def _is_dropped(self, progress: RoundProgress) -> bool:
@@ -319,22 +203,25 @@ class RunState:
             return ReadDataset(self.started.dataset)
         number = self._current_round()
         progress = self.rounds.get(number)
-        last, rounds = number - 1, self.started.config.rounds
-        if len(self._real) == len(self.users) and all(self._real.values()):
+        last = number - 1
+        rounds = self.started.config.rounds
+        all_have_problems = len(self._real) == len(self.users) and all(self._real.values())
+        if all_have_problems:
             reasons = "; ".join(f"{user}: {reason}" for user, reason in self._real.items())
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
         if self._fit and self._fit.result:
             return self._finish(last, f"the fit has its result after {number_of(last, 'rounds')}")
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
-        if is_unplanned and (last or progress is not None):
+        has_begun = last >= 1 or progress is not None
+        if is_unplanned and has_begun:
             if self.stop.waits_for(self._last_model.round if self._last_model else 0):
                 return None
             if reason := self.stop.reason:
                 return self._finished_event("completed", reason, last)
         if 1 <= last < rounds and is_unplanned:
-            users = (user for user in self.users if user not in self.labelled or self._usable(user))
-            if reason := self.budget.reason_to_end(number, users, self._busy_at):
+            reason = self.budget.reason_to_end(number, self._possible_users(), self._busy_at)
+            if reason:
                 return self._finish(last, reason)
         if last >= rounds:
             return self._finish(last, self.stop.missed_target)
@@ -342,6 +229,20 @@ class RunState:
             # Only an operator can request the first round.
             return RoundStarted(run=self.run, round=number) if last >= 1 else None
         return self._continue_round(number, progress)
+
+    def _possible_users(self) -> Iterator[str]:
+        """Yield the users who can get a task, or who may once they are labelled."""
+        for user in self.users:
+            if user not in self.labelled or self._usable(user):
+                yield user
+
+    def _awaits_labels(self, user: str) -> bool:
+        return user not in self.labelled and user not in self._real
+
+    def _has_chosen_model(self, number: int) -> bool:
+        """Return whether the operator has requested round ``number`` with a base model of their choice."""
+        progress = self.rounds.get(number)
+        return bool(progress and progress.started and progress.started.base_model)
 
     @property
     def _fit(self) -> FitProgress | None:
@@ -355,10 +256,11 @@ class RunState:
         return () if self._busy is None else self._busy.at(number)
 
     def _continue_round(self, number: int, progress: RoundProgress) -> Intent | None:
+        """Return the next action for a requested round: plan it, assign its missing tasks, or end it."""
         if progress.failed is not None:
             return self._finished_event("failed", f"round {number}: {progress.failed.reason}", number - 1)
-        planned, following = progress.planned, self.rounds.get(number + 1)
-        if self._has_places and planned and following and following.started and following.started.base_model:
+        planned = progress.planned
+        if self._has_places and planned and self._has_chosen_model(number + 1):
             # Pages would keep the unwanted model until enough visitors have come.
             reason = "the operator went back to an earlier model"
             return RoundFailed(run=self.run, round=number, reason=reason, code="went_back")
@@ -367,7 +269,8 @@ class RunState:
         if progress.closed or progress.started is None or is_assigned:
             return None
         if self._busy is not None and not self._is_labelled:
-            self._is_labelled = all(user in self.labelled or user in self._real for user in self.users)
+            # An asynchronous run selects among all usable users, so it needs the labels of all.
+            self._is_labelled = not any(map(self._awaits_labels, self.users))
             if not self._is_labelled:
                 return None
         picked = self.picked(number, progress.started.fraction)
@@ -384,8 +287,10 @@ class RunState:
         return place_name(user, number) if self._has_places else user
 
     def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
-        config, budget = self.started.config, self.budget
-        if budget.awaited or any(user not in self.labelled and user not in self._real for user in picked):
+        """Return the plan or the failure of a round, or None while a helper or a user's labels are missing."""
+        config = self.started.config
+        budget = self.budget
+        if budget.awaited or any(map(self._awaits_labels, picked)):
             return None
         users = tuple(user for user in picked if self._usable(user))
         busy = self._busy_at(number)
@@ -458,7 +363,8 @@ class RunState:
 
     def _server_state(self, number: int) -> Ref | None:
         """Return the server state that was published with ``newest_model``."""
-        before, origin = self.rounds.get(number - 1), self.started.forked_from
+        before = self.rounds.get(number - 1)
+        origin = self.started.forked_from
         if before and before.planned and self._is_dropped(before):
             return before.planned.server_state
         if before and before.published:
@@ -473,11 +379,13 @@ class RunState:
         An asynchronous run selects users without an open task, until ``fraction`` of all users have one. A protected
         run selects users with a privacy budget.
         """
-        config, free, busy = self.started.config, self.users, 0
+        config = self.started.config
+        busy = self._busy_at(number)
+        free = self.users
         if self._busy is not None:
-            taken = self._busy.at(number)
-            free, busy = tuple(user for user in self._usable_users if user not in taken), len(taken)
-        count = max(1, math.ceil((fraction or config.fraction) * len(self.users) - 1e-9) - busy)
+            free = tuple(user for user in self._usable_users if user not in busy)
+        wanted = math.ceil((fraction or config.fraction) * len(self.users) - _ROUNDING)
+        count = max(1, wanted - len(busy))
         if count >= len(free) and config.training.stragglers is None and self.budget.is_unlimited:
             return free
         if (number, count) not in self._selected:
@@ -489,6 +397,7 @@ class RunState:
         return self._selected[number, count]
 
     def _usable(self, user: str) -> bool:
+        """Return whether the user has anything to train on."""
         if user in self._real:
             return True
         # Another program may have published ``round.planned`` before all users were labelled.
@@ -524,7 +433,8 @@ class RunState:
     def _finish(self, last: int, reason: str = "") -> Intent | None:
         """Finish a run that has all its models, once the last one is evaluated or its evaluation has failed."""
         progress = self.rounds[last]
-        if progress.evaluated or progress.failed or (self._has_places and not self.started.config.has_held_out):
+        has_no_evaluations = self._has_places and not self.started.config.has_held_out
+        if progress.evaluated or progress.failed or has_no_evaluations:
             return self._finished_event("completed", reason, last)
         if progress.evaluation_failed is not None:
             missing = f"the model of round {last} has no evaluation: {progress.evaluation_failed.reason}"
@@ -536,45 +446,6 @@ class RunState:
         return RunFinished(run=self.run, status=status, reason=reason[:500], rounds=last, final_model=model)
 
 
-def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
-    """Return the settings that all tasks of the planned round share."""
-    spec = round_spec(started, plan.started.round, plan.base_model, plan.learning_rate)
-    control = plan.server_state if spec.has_control else None
-    return spec.model_copy(update={"protection": plan.terms.for_clients, "control": control, "sums": plan.sums})
-
-
-def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate: float) -> TaskSpec:
-    """Return the settings of a round's training, without its protection and the server's control variate."""
-    training, steps = started.config.training, started.config.steps
-    spec = TaskSpec(
-        run=started.run,
-        round=number,
-        artifacts=started.artifacts,
-        base_model=base_model,
-        kind=started.config.kind,
-        learning_rate=learning_rate,
-        epochs=training.epochs,
-        augmentations=steps.augmentations,
-        select=steps.select,
-        batch_size=steps.batch_size,
-        # Clients of earlier versions do not know this field. The tasks' seed says the same.
-        augmentation=training.augmentation.model_copy(update={"per_image": False}),
-        time_limit_s=training.time_limit_s,
-        corrections=training.corrections,
-        encoding=started.config.encoding,
-        has_control=started.config.strategy == SCAFFOLD,
-        **{name: getattr(training, name) for name in LocalMethods.model_fields},
-    )
-    # Clients of earlier versions refuse this field, so only the tasks that they would get wrong have it.
-    return spec.model_copy(update={"statistics": started.statistics}) if corrects_steps(spec) or spec.ditto else spec
-
-
 def quorum_of(fraction: float, users: int) -> int:
     """Return how many accepted updates close a round: this fraction of its users, rounded up, and at least 1."""
-    return max(1, math.ceil(fraction * users - 1e-9))
-
-
-def learning_rate_of(config: RunConfig, number: int) -> float:
-    """Return the learning rate of round ``number`` (1, 2, …), with its decay, but at least ``MIN_LEARNING_RATE``."""
-    decayed = config.training.learning_rate * config.training.learning_rate_decay ** (number - 1)
-    return max(float(decayed), MIN_LEARNING_RATE)
+    return max(1, math.ceil(fraction * users - _ROUNDING))

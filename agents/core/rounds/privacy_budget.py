@@ -1,4 +1,8 @@
-"""The dispatcher's rules on who may take part in a round, and on which terms, with and without a privacy budget."""
+"""The dispatcher's rules on who may take part in a round, and on which terms, with and without a privacy budget.
+
+In a protected run, clients clip and mask their updates, and *helpers* add noise to each round's sum. The privacy loss
+grows with each round of a user, so each helper signs a *statement* that limits the number of these rounds.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +35,8 @@ _MAX_SUM = 2.0**59
 """Limit of a sum with its noise. It leaves room in 64 bits, and keeps the noise within ``MAX_DEVIATION``."""
 _CLIPPING_RATE = 0.2
 """Learning rate of adaptive clipping, as in Andrew et al. 2021."""
+_TARGET_UNCLIPPED = 0.5
+"""The share of updates that should need no clipping. The adapted norm then approaches their median."""
 _NORM_BITS = 10
 """Significant bits of an adapted norm. So few hide the differences between CPUs in ``exp``."""
 
@@ -127,10 +133,12 @@ class PrivacyBudget(Budget):
 
     def __init__(self, started: RunStarted, assigned: UsersOfRound) -> None:
         super().__init__(started)
-        self._assigned, self.terms = assigned, terms_of(started.config)
+        self._assigned = assigned
+        self.terms = terms_of(started.config)
         self.min_users, self.awaited = self.terms.min_users, self.terms.helpers
         self._statements: dict[str, SignedStatement] = {}
-        self._tasks, self._next_round = Counter[str](), 1
+        self._tasks = Counter[str]()
+        self._next_round = 1
 
     def join(self, event: HelperJoined) -> None:
         """Keep the helper's first statement."""
@@ -138,8 +146,10 @@ class PrivacyBudget(Budget):
         self.awaited = tuple(name for name in self.awaited if name != event.helper)
 
     def _tasks_before(self, number: int) -> Counter[str]:
+        """Return each user's number of tasks before round ``number``. A call only counts the rounds since the last."""
         if number < self._next_round:
-            self._tasks, self._next_round = Counter(), 1
+            self._tasks = Counter()
+            self._next_round = 1
         for earlier in range(self._next_round, number):
             self._tasks.update(self._assigned(earlier))
         self._next_round = number
@@ -167,7 +177,8 @@ class PrivacyBudget(Budget):
         self, number: int, users: Collection[str], tasks: int, before: ModelPublished | None
     ) -> RoundTerms | RoundFailed:
         """Return the norm to which clients clip and the helpers' statements, unless the helpers need more users."""
-        if tasks < (fewest := self.min_users):
+        fewest = self.min_users
+        if tasks < fewest:
             reason = f"the round would have {number_of(tasks, 'users')}, and the helpers need {fewest} (--min-users)"
             return RoundFailed(run=self._started.run, round=number, reason=reason, code="too_few")
         most = self._most_tasks(number, users)
@@ -180,8 +191,11 @@ class PrivacyBudget(Budget):
         return planned is not None and not self.awaited and spec.protection != self._for_clients(planned)
 
     def _most_tasks(self, number: int, users: Collection[str]) -> int:
+        """Return the largest number of tasks that any user has had, once these users have one in round ``number``."""
         earlier = self._tasks_before(number)
-        return max(max(earlier.values(), default=0), max((earlier[user] + 1 for user in users), default=0))
+        most_so_far = max(earlier.values(), default=0)
+        most_of_round = max((earlier[user] + 1 for user in users), default=0)
+        return max(most_so_far, most_of_round)
 
     def _clip_norm(self, previous: RoundPrivacy | None) -> float:
         config = self._started.config
@@ -191,7 +205,8 @@ class PrivacyBudget(Budget):
             return config.clip_norm
         if not config.protection.adaptive_clipping or previous.unclipped is None:
             return previous.clip_norm
-        mantissa, exponent = math.frexp(previous.clip_norm * math.exp(-_CLIPPING_RATE * (previous.unclipped - 0.5)))
+        factor = math.exp(-_CLIPPING_RATE * (previous.unclipped - _TARGET_UNCLIPPED))
+        mantissa, exponent = math.frexp(previous.clip_norm * factor)
         adapted = math.ldexp(round(mantissa * 2**_NORM_BITS), exponent - _NORM_BITS)
         return max(MIN_CLIP_NORM, min(adapted, largest_clip_norm(config)))
 

@@ -1,4 +1,8 @@
-"""Decide whether a protected run may start with its model, and what its operator has to read before."""
+"""Judge a protected run before it starts: refuse one that cannot work, and tell the operator what the others promise.
+
+In a protected run, clients clip and mask their updates. *Helpers* remove the masks from each round's sum and add noise,
+which gives every user (ε, δ)-differential privacy. Commands respell a setting in backticks as their option.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +27,10 @@ from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, MAX_CLIP_NORM, 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 
-WARNED_NOISE_SHARE, REFUSED_NOISE_SHARE = 1.0, 3.0
-"""Values of ``noise_share`` above which a run gets a warning, and above which it needs ``--force``."""
+WARNED_NOISE_SHARE = 1.0
+"""A run gets a warning above this ``noise_share``, where the noise is larger than all that its users can contribute."""
+REFUSED_NOISE_SHARE = 3.0
+"""Above this ``noise_share``, a run would most likely spend its users' budget for nothing, so it needs ``--force``."""
 
 
 class NoiseTooStrongError(FedbusError):
@@ -68,12 +74,14 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
             f"the model has {parameters:,} trainable parameters, and a protected run at most {MAX_PARAMETERS:,}",
             hint="train only a part of it: fedbus artifacts build --train head, or --train lora:8",
         )
-    if 0 < max_upload < (size := encoded_size(config.encoding, parameters)):
+    size = encoded_size(config.encoding, parameters)
+    if 0 < max_upload < size:
         raise ProtectionConflictError(
             f"a masked update has {size:,} bytes, and the gateway accepts at most {max_upload:,}",
             hint="train fewer parameters, or raise FEDBUS_GATEWAY_MAX_UPLOAD_BYTES",
         )
-    if (share := noise_share(config, parameters)) > REFUSED_NOISE_SHARE and not config.protection.force:
+    share = noise_share(config, parameters)
+    if share > REFUSED_NOISE_SHARE and not config.protection.force:
         raise NoiseTooStrongError(
             f"the model is unlikely to learn: {_noise_in_words(config, share)}",
             hint=f"use {_remedies(config, parameters, share)}; `protection.force=true` starts it anyway",
@@ -101,15 +109,20 @@ def protection_notices(
 
 
 def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
-    helpers = f"{'helper' if len(terms.helpers) == 1 else 'helpers'} {', '.join(terms.helpers)}"
-    norm = f"{config.clip_norm:g}{' at first' if config.protection and config.protection.adaptive_clipping else ''}"
+    """Yield what the run hides from the server."""
+    helper_noun = "helper" if len(terms.helpers) == 1 else "helpers"
+    helpers = f"{helper_noun} {', '.join(terms.helpers)}"
+    norm = f"{config.clip_norm:g}"
+    if config.protection and config.protection.adaptive_clipping:
+        norm += " at first"
     if config.sites:
         noun = "rows" if config.fit else "examples"
         weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
         yield Notice(f"{weights}. Their scores, summaries and numbers of examples are not masked.")
     if config.sites or config.sends_sums:
         owners = "sites" if config.sites else "users"
-        if terms.epsilon is None and (config.sends_sums or config.clip_norm == MAX_CLIP_NORM):
+        is_unclipped = config.sends_sums or config.clip_norm == MAX_CLIP_NORM
+        if terms.epsilon is None and is_unclipped:
             sums = f"Masked run: the server gets only sums of at least {terms.min_users} {owners} ({helpers})."
             yield Notice(sums if config.row_epsilon else f"{sums} They have no noise, and can still reveal examples.")
             return
@@ -152,9 +165,11 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
 
 
 def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunConfig | None) -> Iterator[str]:
+    """Yield the warnings about settings that weaken the promise or the model."""
     if not config.visitors and (last := _last_round(config, terms)) < config.rounds:
         stragglers = config.training.stragglers
-        is_exact = terms.noise and config.asynchronous is None and not (stragglers and stragglers.drop)
+        drops_users = stragglers is not None and stragglers.drop
+        is_exact = terms.noise and config.asynchronous is None and not drops_users
         yield (
             f"The run will stop after {'' if is_exact else 'about '}round {last} of {config.rounds}, because its users "
             "may not take part more often."
@@ -193,7 +208,7 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
 def _last_round(config: RunConfig, terms: Terms) -> int:
     """Return the last round that has enough users with a budget, if every selected user takes part."""
     full, left = divmod(config.users * terms.max_participations, config.round_updates)
-    return full + (left >= terms.min_users)
+    return full + 1 if left >= terms.min_users else full
 
 
 def _useful_epsilon(config: RunConfig, share: float) -> int | None:

@@ -1,5 +1,8 @@
 """End the rounds of visitors early when the operator takes answers out of the class sums.
 
+Such a run solves its model from the stored sums of the examples (*answers*) that visitors of a website have labelled.
+So the operator can remove what a round or a visitor has sent.
+
 The operator requests the next round with ``without``. The open round then closes with the updates that it has. The
 requested round has no places, so it closes at once, and its model lacks those answers.
 """
@@ -10,7 +13,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from fedbus.agents.core.rounds.answer_round import AnswerRound
-from fedbus.agents.core.rounds.state import PendingUpdate, Rejection
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
 from fedbus.agents.core.schemas.events import RoundFailed, RoundPayload, RoundStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored

@@ -1,19 +1,21 @@
-"""Add the updates of a round to the strategy's accumulator, after clipping them and scaling stale ones down."""
+"""Add the updates of a round to the strategy's accumulator, after clipping them and scaling stale ones down.
+
+``RoundAggregation`` passes each update in as it arrives, so that a mean never needs all updates in memory. ``RoundSum``
+is the sum of a plain run. Its subclasses add masked updates (``unmasking.py``) and integer sums (``integer_sum.py``).
+"""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 
 from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, clipped_parts
 from fedbus.agents.core.learning.selection import ExampleCounts, steps_taken
-from fedbus.agents.core.rounds.server_update import (
-    NormLimit,
-    staleness_factor,
-)
-from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import PendingUpdate
+from fedbus.agents.core.rounds.update_scaling import NormLimit, staleness_factor
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.strategies.accumulators import RunningMean
@@ -47,23 +49,37 @@ class RoundSum:
     """
 
     def __init__(self, started: RunStarted, state: RoundState, strategy: AnyStrategy | FedbusError) -> None:
-        self._started, self._config, self._state, self._strategy = started, started.config, state, strategy
+        self._started = started
+        self._config = started.config
+        self._state = state
+        self._strategy = strategy
         self._accumulator: Accumulator | None = None
         self.added: dict[int, float | None] = {}
         self.limit = self._new_limit()
         self.privacy: RoundPrivacy | None = None
 
+    def outstanding(self, counted: Sequence[PendingUpdate]) -> list[PendingUpdate]:
+        """Return those of the updates that were not added yet, or were added with another limit of their norm."""
+        outstanding = []
+        for pending in counted:
+            if pending.sequence not in self.added or self.added[pending.sequence] != self.limit.of(pending):
+                outstanding.append(pending)
+        return outstanding
+
     def add_together(self, updates: Sequence[tuple[PendingUpdate, Buffer]]) -> bool:
         """Add small updates at once, or return False without adding any."""
         plan = self._state.plan
-        if plan is None or plan.largest_value is None or len(updates) < 2 or self._parameters > MAX_BATCHED_PARAMETERS:
+        if plan is None or plan.largest_value is None:
             return False
-        if self._config.encoding != "float32" or any(
-            self.has(pending) or self.limit.of(pending) is not None or self.scale_of(pending) is not None
-            for pending, _ in updates
-        ):
+        is_worthwhile = len(updates) >= 2 and self._parameters <= MAX_BATCHED_PARAMETERS
+        if not is_worthwhile or self._config.encoding != "float32":
             return False
-        if any(len(data) != 4 * self._parameters for _, data in updates) or not self.can_merge:
+        if any(self._needs_own_step(pending) for pending, _ in updates):
+            return False
+        # ``add`` explains why an update of another size is invalid.
+        if any(len(data) != 4 * self._parameters for _, data in updates):
+            return False
+        if not self.can_merge:
             return False
         assert isinstance(self._accumulator, RunningMean)
         deltas = np.concatenate([np.frombuffer(data, "<f4") for _, data in updates]).reshape(len(updates), -1)
@@ -72,9 +88,14 @@ class RoundSum:
         self.added |= {pending.sequence: None for pending, _ in updates}
         return True
 
+    def _needs_own_step(self, pending: PendingUpdate) -> bool:
+        """Return whether an update has to be replaced, clipped or scaled, which only ``add`` can do."""
+        return self.has(pending) or self.limit.of(pending) is not None or self.scale_of(pending) is not None
+
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
         """Add one update, or replace it: see ``RoundAggregation.add``."""
-        sequence, weight = pending.sequence, pending.weight
+        sequence = pending.sequence
+        weight = pending.weight
         self.limit.check(pending)
         accumulator = self._ready_accumulator()
         if sequence in self.added:
@@ -96,9 +117,11 @@ class RoundSum:
 
     def _work_of(self, pending: PendingUpdate) -> LocalWork:
         """Return how the client trained the update, according to its checked metrics and the run's settings."""
-        metrics, config = pending.update.metrics, self._config
+        metrics = pending.update.metrics
+        config = self._config
         counts = ExampleCounts(metrics.examples, metrics.mismatched_images, metrics.trained_images)
-        training, staleness = config.training, self._state.round - pending.update.round
+        training = config.training
+        staleness = self._state.round - pending.update.round
         return LocalWork(
             steps=steps_taken(counts, config.steps, training.epochs, own_examples=metrics.own_examples),
             # The task of a stale update is from an earlier round, where the learning rate was higher.
@@ -145,7 +168,8 @@ class RoundSum:
         Raises:
             FedbusError: ``total`` is not a valid partial sum; nothing was added.
         """
-        bound, accumulator = self._plan.largest_value, self._ready_accumulator()
+        bound = self._plan.largest_value
+        accumulator = self._ready_accumulator()
         assert isinstance(accumulator, RunningMean)
         assert bound is not None
         assert self._state.closed is not None or self._config.clip_to_median is None
@@ -153,10 +177,18 @@ class RoundSum:
         accumulator.merge(total, [pending.weight for pending in updates], bound)
         self.added |= {pending.sequence: self.limit.of(pending) for pending in updates}
 
-    def subtract(self, pending: PendingUpdate, data: Buffer) -> None:
-        """Subtract an update from a mean. Other accumulators cannot do that, and keep it."""
+    @contextlib.contextmanager
+    def without(self, pending: PendingUpdate, data: Buffer) -> Iterator[None]:
+        """Subtract an update that does not count within the block. It is ``outstanding`` afterwards.
+
+        Only a mean can subtract. Other accumulators keep the update, and ``RoundAggregation`` then fills a new one.
+        """
         if type(self._accumulator) is RunningMean and self.has(pending):
-            self._accumulator.remove(self._parts(pending, data, self.added.pop(pending.sequence)), pending.weight)
+            limit = self.added.pop(pending.sequence)
+            self._accumulator.remove(self._parts(pending, data, limit), pending.weight)
+        self.limit.reset()
+        yield
+        self.limit.reset()
 
     def _new_limit(self) -> NormLimit:
         config = self._config
@@ -167,7 +199,8 @@ class RoundSum:
         return NormLimit(self._state, config.clip_norm, config.clip_to_median if clips else None)
 
     def _parts(self, pending: PendingUpdate, data: Buffer, limit: float | None) -> Sequence[UpdatePart]:
-        update, bound = pending.update, self._plan.largest_value
+        update = pending.update
+        bound = self._plan.largest_value
         # check=False: every accumulator must reject NaN and infinities, so a separate check is not needed.
         return clipped_parts(
             data,
@@ -200,4 +233,4 @@ class RoundSum:
 
     @property
     def _parameters(self) -> int:
-        return self._plan.base_model.size // 4
+        return self._plan.base_model.size // 4  # float32

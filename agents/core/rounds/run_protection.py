@@ -1,5 +1,8 @@
 """Choose the server's rules that differ between plain and protected runs.
 
+A protected run masks its updates. Fits of tables and runs with class sums send integer sums instead of changes of
+weights, so they have their own rules, again with and without masks.
+
 Agents, simulations and replays call the object that ``protection_of`` returns. The client's counterpart is in
 ``fedbus.agents.core.privacy.client_uploads``.
 """
@@ -110,7 +113,9 @@ class _Masked(Protection):
         self.helpers = helpers
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
-        return (VisitorBudget if started.config.visitors else PrivacyBudget)(started, assigned)
+        if started.config.visitors:
+            return VisitorBudget(started, assigned)
+        return PrivacyBudget(started, assigned)
 
     def admits(self, *, can_mask: bool) -> bool:
         return can_mask

@@ -33,7 +33,8 @@ _ROUNDING = 1e-6
 
 def batch_norms_of(manifest: ArtifactManifest) -> tuple[int, ...]:
     """Return the value of ``RunStarted.batch_norms`` for a model. The build keeps torch's names of the tensors."""
-    names, channels = [tensor.name for tensor in manifest.trainable], list[int]()
+    names = [tensor.name for tensor in manifest.trainable]
+    channels = list[int]()
     while len(names) > 2 and names[-2].endswith("running_mean") and names[-1].endswith("running_var"):
         channels.append(manifest.trainable[len(names) - 1].count)
         del names[-2:]
@@ -49,7 +50,8 @@ class _WithMean:
     """The accumulator of a strategy, and the plain mean of the same updates."""
 
     def __init__(self, inner: Accumulator, parameters: int) -> None:
-        self.inner, self.mean = inner, RunningMean(parameters)
+        self.inner = inner
+        self.mean = RunningMean(parameters)
 
     @property
     def weight(self) -> int:
@@ -85,10 +87,15 @@ class _Averaging(Strategy[RunningMean | _WithMean]):
         return inner if isinstance(inner, RunningMean) else _WithMean(inner, parameters)
 
     def step(self, updates: RunningMean | _WithMean, step: Step, /) -> None:
-        inner, mean = (updates, updates) if isinstance(updates, RunningMean) else (updates.inner, updates.mean)
-        self.strategy.step(inner, step)
-        total = np.frombuffer(mean.total, "<i8")[step.statistics]
-        step.model[step.statistics] = step.parent[step.statistics] + total / (max(1, mean.weight) * 2.0**FRACTION_BITS)
+        if isinstance(updates, RunningMean):
+            self.strategy.step(updates, step)
+            mean = updates
+        else:
+            self.strategy.step(updates.inner, step)
+            mean = updates.mean
+        fixed_point_total = np.frombuffer(mean.total, "<i8")[step.statistics]
+        mean_change = fixed_point_total / (max(1, mean.weight) * 2.0**FRACTION_BITS)
+        step.model[step.statistics] = step.parent[step.statistics] + mean_change
 
 
 def settle_statistics(step: Step, batch_norms: Sequence[int], earlier: Iterable[tuple[Vector, float]]) -> int:
@@ -101,7 +108,8 @@ def settle_statistics(step: Step, batch_norms: Sequence[int], earlier: Iterable[
     Args:
         earlier: the models that stale updates were trained from, each with the share of these updates in the mean.
     """
-    before, values = step.parent[step.statistics], step.model[step.statistics].astype(np.float64)
+    before = step.parent[step.statistics]
+    values = step.model[step.statistics].astype(np.float64)
     for model, share in earlier:
         values += share * (model[step.statistics].astype(np.float64) - before)
     is_variance = np.concatenate([np.repeat([False, True], channels) for channels in batch_norms])

@@ -1,25 +1,21 @@
-"""Compute a round's model: how much each update is scaled down, and the strategy's step on their sum.
+"""Compute a round's model by the strategy's step on the sum of its updates.
 
-The term "server update" is that of Reddi et al., Adaptive Federated Optimization (2021, arXiv 2003.00295). The factors
-follow from the events alone, so every reader of the stream gets the same model.
+The term "server update" is that of Reddi et al., Adaptive Federated Optimization (2021, arXiv 2003.00295). A strategy
+can be the user's own code, so its result is checked, and its errors name it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.learning.encodings import Buffer
-from fedbus.agents.core.learning.limits import round_limit
 from fedbus.agents.core.rounds.running_statistics import settle_statistics
-from fedbus.agents.core.rounds.state import PendingUpdate, RoundState
 from fedbus.agents.core.schemas.class_sums import HeadCounts
-from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.strategies.registry import AnyStrategy
 from fedbus.agents.core.strategies.strategy import (
     Accumulator,
@@ -36,65 +32,6 @@ NewArray = Callable[[int], NDArray[np.float32]]
 
 The values must be zeros, so that a strategy that does not write every value still gives the same bits on every machine.
 """
-
-
-class UpdateNormUnknownError(FedbusError):
-    """A run clips updates to a multiple of their median norm, and an update was submitted without its norm."""
-
-    code = "norm"
-
-
-class NormLimit:
-    """The L2 norm to which larger updates of a round are scaled down.
-
-    It is a fixed limit (``clip_norm``), a multiple of the accepted updates' median norm (``clip_to_median``), or the
-    smaller of both.
-    """
-
-    def __init__(self, state: RoundState, fixed: float | None = None, multiple: float | None = None) -> None:
-        self._state, self._fixed, self._multiple = state, fixed, multiple
-
-    def reset(self) -> None:
-        """Forget the median norm, because other updates count now."""
-        vars(self).pop("_final_norm", None)
-
-    @property
-    def norm(self) -> float | None:
-        """The limit, or None if there is none. With ``clip_to_median``, it is final only when the round has closed."""
-        return self._fixed if self._state.closed is None else self._final_norm
-
-    @cached_property
-    def _final_norm(self) -> float | None:
-        """The limit after the round has closed. Its accepted updates no longer change then."""
-        norms = [pending.update.norm for pending in self._state.counted.values() if pending.weight > 0]
-        return round_limit([norm for norm in norms if norm is not None], self._fixed, self._multiple)
-
-    def of(self, pending: PendingUpdate) -> float | None:
-        """Return the norm to which this update has to be clipped, or None if it needs no clipping.
-
-        For an update whose norm is not known, this is the limit, because the update may need clipping.
-        """
-        norm, limit = pending.update.norm, self.norm
-        return None if norm is not None and limit is not None and norm <= limit else limit
-
-    def check(self, pending: PendingUpdate) -> None:
-        """Check that the update has a norm if the limit depends on the median norm.
-
-        Raises:
-            UpdateNormUnknownError: it has none.
-        """
-        if pending.update.norm is None and self._multiple is not None:
-            raise UpdateNormUnknownError("the run clips updates to their median norm, and this one has no norm")
-
-
-def staleness_factor(spec: AsynchronousSpec | None, staleness: int) -> np.float32 | None:
-    """Return the factor for the values of an update that is ``staleness`` models old, or None if it is 1.
-
-    Its low precision hides nearly all differences between CPUs in the last digits of the power.
-    """
-    if spec is None or staleness <= 0 or spec.staleness_exponent == 0:
-        return None
-    return np.float32((1.0 + staleness) ** -spec.staleness_exponent)
 
 
 def in_memory(count: int) -> NDArray[np.float32]:
@@ -152,15 +89,15 @@ def server_update(
     with attributed_to_strategy(name, "the weight of its accumulator"):
         if accumulator is None or accumulator.weight == 0:
             return None
-    if 2 * sum(batch_norms) > parameters:
+    statistics = 2 * sum(batch_norms)  # Each channel has a running mean and a running variance.
+    if statistics > parameters:
         raise ObjectCorruptError(f"the base model has {parameters} values, too few for the run's batch norms")
     names = strategy.VECTORS
-    state_before = (
-        _split(_floats("server state", before, len(names) * parameters), names)
-        if before is not None and names
-        else None
-    )
-    model, state = new(parameters), (new(parameters * len(names)) if names else None)
+    state_before = None
+    if before is not None and names:
+        state_before = _split(_floats("server state", before, len(names) * parameters), names)
+    model = new(parameters)
+    state = new(parameters * len(names)) if names else None
     step = Step(
         round=number,
         parent=_floats("base model", parent, parameters),
@@ -169,7 +106,7 @@ def server_update(
         after={} if state is None else _split(state, names),
         users=users,
         learning_rate=learning_rate,
-        statistics=slice(parameters - 2 * sum(batch_norms), parameters),
+        statistics=slice(parameters - statistics, parameters),
     )
     with attributed_to_strategy(name, "step"), np.errstate(over="ignore", invalid="ignore"):
         try:
@@ -180,7 +117,8 @@ def server_update(
     if state is not None:
         check_result("server state", state, parameters * len(names))
     bases = [(_floats("earlier model", data, parameters), share) for data, share in earlier]
-    return AggregatedModel(model, state, settle_statistics(step, batch_norms, bases) if batch_norms else 0)
+    negative_variances = settle_statistics(step, batch_norms, bases) if batch_norms else 0
+    return AggregatedModel(model, state, negative_variances)
 
 
 def _floats(what: str, data: Buffer, count: int) -> Vector:

@@ -6,15 +6,17 @@ times are the timestamps of the stream and the caller's ``now``, so a recording 
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
 
 from fedbus.agents.core.learning.limits import outliers_among
 from fedbus.agents.core.rounds.helper_answers import HelperAnswers
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
@@ -34,80 +36,20 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.run_config import QuorumSpec
-from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
 ClosingReason = Literal["quorum", "all", "deadline", "period", "operator"]
 """Why a round closes: see ``RoundClosed.reason``."""
-_STREAM_ATTEMPT = "seq-"
-"""Prefix of ``UpdateRejected.attempt`` for updates in the stream. The gateway's rejections name a lease instead."""
 EXTENSION_SHARE = 0.25
 """While clients make progress, the deadline is extended by this share of the round's time so far, and by at least one
 period. So a round of several days needs only some tens of extensions."""
-
-
-@dataclass(frozen=True)
-class PendingUpdate:
-    """A submitted update that counts so far. The aggregator rejects it if its bytes are missing or invalid."""
-
-    sequence: int
-    update: UpdateSubmitted
-    has_weight_one: bool = False
-    capped_weight: int | None = None
-
-    @property
-    def weight(self) -> int:
-        """The weight in the mean: the user's number of labelled examples, unless weights are equal or capped."""
-        return 1 if self.has_weight_one else self.capped_weight or self.update.metrics.examples
-
-
-@dataclass(frozen=True)
-class Rejection:
-    """A submitted update that does not count, with the reason."""
-
-    sequence: int
-    update: UpdateSubmitted
-    code: RejectionCode
-    reason: str
-
-    def as_event(self) -> UpdateRejected:
-        """Return the event that publishes this rejection.
-
-        Its subject contains ``attempt``, which names the update's stream sequence. The stream stores one event per
-        subject, so it stores the rejection only once.
-        """
-        return UpdateRejected(
-            run=self.update.run,
-            round=self.update.round,
-            user=self.update.user,
-            attempt=attempt_of(self.sequence),
-            code=self.code,
-            reason=self.reason,
-            client=self.update.client,
-        )
 
 
 def inputs_digest(inputs: Iterable[tuple[str, str, int]]) -> str:
     """Return the SHA-256 of a model's inputs: the sorted triples of user, digest of the update, and weight."""
     canonical = json.dumps(sorted(inputs), separators=(",", ":"))
     return hashlib.sha256(canonical.encode()).hexdigest()
-
-
-def attempt_of(sequence: int) -> str:
-    """Return the value of ``UpdateRejected.attempt`` for the update with this stream sequence."""
-    return f"{_STREAM_ATTEMPT}{sequence}"
-
-
-def is_attempt_of_stream(attempt: str) -> bool:
-    """Return whether an ``UpdateRejected.attempt`` names an update in the stream, and not a lease."""
-    return attempt.startswith(_STREAM_ATTEMPT)
-
-
-def sequence_in(attempt: str) -> int | None:
-    """Return the stream sequence in an ``UpdateRejected.attempt``, or None if it names a lease."""
-    number = attempt.removeprefix(_STREAM_ATTEMPT)
-    return int(number) if is_attempt_of_stream(attempt) and number.isdecimal() else None
 
 
 @dataclass
@@ -178,7 +120,16 @@ class RoundState:
 
     def inputs_digest(self) -> str:
         """Return the digest of the accepted updates with their users and weights."""
-        return inputs_digest((user, each.update.update.sha256, each.weight) for user, each in self.counted.items())
+        return inputs_digest(
+            (user, pending.update.update.sha256, pending.weight) for user, pending in self.counted.items()
+        )
+
+    @contextlib.contextmanager
+    def without(self, pending: PendingUpdate) -> Iterator[None]:
+        """Stop counting an update of a closed round until the block ends, to measure what it has contributed."""
+        del self.counted[pending.update.user]
+        yield
+        self.counted[pending.update.user] = pending
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
         """Apply one event. Return a submitted update as ``PendingUpdate`` if it counts so far, else as ``Rejection``.
@@ -192,7 +143,8 @@ class RoundState:
         match data:
             case RoundPlanned():
                 if self.plan is None:
-                    self.plan, self.deadline = data, data.deadline
+                    self.plan = data
+                    self.deadline = data.deadline
             case TaskAssigned():
                 self.tasks.add(data.user)
             case UpdateSubmitted():
@@ -200,36 +152,56 @@ class RoundState:
             case UpdateRejected():
                 self._fold_rejection(data)
             case RoundExtended():
-                if self.open and data.extension == self.extensions + 1:
-                    self.extensions, self.deadline = data.extension, data.deadline
-                    self.idle_extensions = 0 if data.progress else self.idle_extensions + 1
-                    self.has_progress = False
+                self._fold_extension(data)
             case RoundClosed():
-                if self.open:
-                    self.closed = data
-                    self._mark_late(data.through)
-                    self._reject_outliers(set(data.outliers))
-                    if self.answers is not None:
-                        self.answers.closed_at = stored.time
+                self._fold_closing(data, stored.time)
             case SealsChecked() | MasksSummed():
-                is_new = self.answers is not None and self.failed is None and self.answers.fold(data)
-                if is_new and isinstance(data, SealsChecked):
-                    for user in data.bad:
-                        self._leave_out(user, "seal", "a helper cannot open its seal, or its user may not count again")
+                self._fold_helper_answer(data)
             case RoundFailed():
-                # After closing, a round fails only with a code: see ``RoundFailed.code``.
-                if self.failed is None and self.published is None and (self.closed is None or data.code is not None):
-                    self.failed = data
+                self._fold_failure(data)
             case ModelPublished():
                 if self.failed is None:
                     self.published = self.published or data
         if self.open:
-            self.last_sequence, self.last_time = max(self.last_sequence, stored.sequence), stored.time
+            self.last_sequence = max(self.last_sequence, stored.sequence)
+            self.last_time = stored.time
         return verdict
 
     def _concerns(self, data: RoundPayload) -> bool:
         """Return whether an event of the run can change the state of this round."""
         return data.round == self.round
+
+    def _fold_extension(self, extended: RoundExtended) -> None:
+        if not self.open or extended.extension != self.extensions + 1:
+            return
+        self.extensions = extended.extension
+        self.deadline = extended.deadline
+        self.idle_extensions = 0 if extended.progress else self.idle_extensions + 1
+        self.has_progress = False
+
+    def _fold_closing(self, closed: RoundClosed, time: datetime) -> None:
+        if not self.open:
+            return
+        self.closed = closed
+        self._mark_late(closed.through)
+        self._reject_outliers(set(closed.outliers))
+        if self.answers is not None:
+            self.answers.closed_at = time
+
+    def _fold_helper_answer(self, answer: SealsChecked | MasksSummed) -> None:
+        if self.answers is None or self.failed is not None:
+            return
+        is_new = self.answers.fold(answer)
+        if is_new and isinstance(answer, SealsChecked):
+            for user in answer.bad:
+                self._leave_out(user, "seal", "a helper cannot open its seal, or its user may not count again")
+
+    def _fold_failure(self, failed: RoundFailed) -> None:
+        if self.failed is not None or self.published is not None:
+            return
+        # After closing, a round fails only with a code: see ``RoundFailed.code``.
+        if self.closed is None or failed.code is not None:
+            self.failed = failed
 
     def _fold_update(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
         counted = self.counted.get(update.user)
@@ -248,6 +220,7 @@ class RoundState:
         return pending
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
+        """Return the code and the reason why an update cannot count. The code is None if it can."""
         if self.plan is None or update.user not in self.tasks:
             return "unknown_task", "no such task was assigned in this round"
         if update.user in self.counted or update.user in self.excluded:
@@ -278,7 +251,11 @@ class RoundState:
 
     def unpublished_rejections(self) -> list[Rejection]:
         """Return the rejections without an ``update.rejected`` in the stream, in the order of their updates."""
-        return [self.refused[at] for at in sorted(self.refused) if attempt_of(at) not in self.published_attempts]
+        return [
+            self.refused[sequence]
+            for sequence in sorted(self.refused)
+            if attempt_of(sequence) not in self.published_attempts
+        ]
 
     def _fold_rejection(self, rejected: UpdateRejected) -> None:
         self.published_attempts.add(rejected.attempt)
@@ -297,9 +274,9 @@ class RoundState:
         if self.plan is not None and len(self.counted) < self.plan.quorum:
             self.quorum_at = None
 
-    def _note_quorum(self, at: datetime) -> None:
+    def _note_quorum(self, time: datetime) -> None:
         if self.plan is not None and self.quorum_at is None and len(self.counted) >= self.plan.quorum:
-            self.quorum_at = at
+            self.quorum_at = time
 
     def decide(self, now: datetime) -> Payload | None:
         """Return the event to publish at ``now``, or None.
@@ -313,15 +290,15 @@ class RoundState:
         """
         if not self.open or self.plan is None or self.deadline is None:
             return self._failure_of_helpers(now)
-        counted, quorum = len(self.counted), self.plan.quorum
+        counted = len(self.counted)
+        quorum = self.plan.quorum
         if self.undoable and self.plan.users - len(self.excluded) < quorum:
             return self._fail(counted)
         if counted + len(self.excluded) >= self.plan.users:
             return self._close("all") if counted >= quorum else self._fail(counted)
         if self.waits_for_all:
             return None
-        # The broker's clock timestamped the quorum. A local clock that is behind must not keep the round open.
-        latest = max(now, self.last_time or now)
+        latest = self._latest_time(now)
         if self.quorum_at is not None and latest >= self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s):
             return self._close("quorum")
         if now < self.deadline:
@@ -330,13 +307,18 @@ class RoundState:
             return self._close("deadline")
         return self._extended(now) or self._fail(counted, is_late=True)
 
+    def _latest_time(self, now: datetime) -> datetime:
+        """Return the later of the local and the broker's time. A clock that is behind must not keep the round open."""
+        return max(now, self.last_time or now)
+
     def _failure_of_helpers(self, now: datetime) -> RoundFailed | None:
         """Return the event for a closed round whose masks cannot be removed, or None."""
         if self.answers is None or self.failed or self.published:
             return None
         if (failure := self.answers.failure(len(self.counted), now)) is None:
             return None
-        return RoundFailed(run=self.run, round=self.round, reason=failure[1][:500], code=failure[0])
+        code, reason = failure
+        return RoundFailed(run=self.run, round=self.round, reason=reason[:500], code=code)
 
     @property
     def _may_continue(self) -> bool:
@@ -347,8 +329,10 @@ class RoundState:
         """Return the event that extends the deadline, which has passed, or None after the last extension."""
         assert self.plan is not None
         assert self.deadline is not None
-        progress, period_s = self._may_continue, self.plan.deadline_s
-        if self.extensions >= MAX_EXTENSIONS or not (progress or self.idle_extensions < self.quorum_spec.extensions):
+        progress = self._may_continue
+        period_s = self.plan.deadline_s
+        may_extend = progress or self.idle_extensions < self.quorum_spec.extensions
+        if self.extensions >= MAX_EXTENSIONS or not may_extend:
             return None
         if progress:
             planned_at = self.plan.deadline - timedelta(seconds=period_s)
@@ -356,7 +340,8 @@ class RoundState:
         # The deadline moves by one period. If it passed more than a period ago, as after an outage, clients still get
         # at least one whole period from now.
         missed = int((now - self.deadline).total_seconds() // period_s)
-        extended = self.deadline + timedelta(seconds=period_s) * (missed + 2 if missed else 1)
+        periods = missed + 2 if missed else 1
+        extended = self.deadline + timedelta(seconds=period_s) * periods
         return RoundExtended(
             run=self.run, round=self.round, extension=self.extensions + 1, deadline=extended, progress=progress
         )
@@ -377,7 +362,10 @@ class RoundState:
         Outliers have counted towards the quorum, so one client cannot make a round fail that waits for all updates.
         """
         assert self.plan is not None
-        sizes = {each.sequence: (each.update.norm or 0, each.update.metrics.examples) for each in self.counted.values()}
+        sizes = {
+            pending.sequence: (pending.update.norm or 0, pending.update.metrics.examples)
+            for pending in self.counted.values()
+        }
         outliers = outliers_among(sizes)[:MAX_OUTLIERS] if self.rejects_outliers else ()
         return RoundClosed(
             run=self.run,
@@ -418,11 +406,3 @@ class RoundState:
         if is_late and self.extensions >= MAX_EXTENSIONS:
             reason += f"; a deadline cannot be extended more than {MAX_EXTENSIONS:,} times"
         return RoundFailed(run=self.run, round=self.round, reason=reason[:500])
-
-
-def code_of(error: FedbusError) -> RejectionCode:
-    """Return the rejection code for an error in an update's bytes."""
-    if isinstance(error, ObjectMissingError | ObjectCorruptError):
-        return "digest"
-    known = ("size", "shape", "nonfinite", "magnitude", "norm")
-    return error.code if error.code in known else "shape"  # type: ignore[return-value]

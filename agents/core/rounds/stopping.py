@@ -57,6 +57,7 @@ class StopRule:
                 self._count(data.round, data.users, data.updated, data.updated_halves)
 
     def _count(self, number: int, users: tuple[str, ...], score: Score, halves: Halves | None) -> None:
+        """Record the score of round ``number`` as a gain, or as one more round without one."""
         # The users' own code scores all their held-out examples at once.
         if not (halves or users):
             return
@@ -71,7 +72,10 @@ class StopRule:
 
     @property
     def _criterion(self) -> Criterion:
-        return Criterion.parse(self._latest.best_by) if self._latest and self._latest.users else self.config.criterion
+        # With own code, only the sites know which measures exist, so their evaluation names the one that decides.
+        if self._latest and self._latest.users:
+            return Criterion.parse(self._latest.best_by)
+        return self.config.criterion
 
     @property
     def _examples(self) -> str:
@@ -119,7 +123,8 @@ class StopRule:
 
     @property
     def _reached_target(self) -> str:
-        best, target = self._best, self.config.stop_at
+        best = self._best
+        target = self.config.stop_at
         if best is None or target is None or self._exceeds(target, best.value):
             return ""
         subject = f"round {best.round} has reached" if best.round else "the base model already meets"
@@ -127,7 +132,8 @@ class StopRule:
 
     @property
     def _stalled(self) -> str:
-        best, patience = self._best, self.config.stop_after
+        best = self._best
+        patience = self.config.stop_after
         if best is None or patience is None or best.rounds_since < patience:
             return ""
         model = f"round {best.round}" if best.round else "the base model"

@@ -1,4 +1,7 @@
-"""The labels that a user's tasks have, and the examples that are held back from training."""
+"""Derive the labels of a simulated user's tasks from those that the labeller has published.
+
+They differ in two cases: examples that are held back from training get no label, and hostile users get wrong ones.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,8 @@ def _hostile_labels(started: RunStarted, user: str, labels: tuple[int | None, ..
     Poisoning Attacks to Byzantine-Robust Federated Learning (2020, arXiv 1911.11815). With a backdoor, images with the
     patch get the target class.
     """
-    attack, classes = started.config.attack, started.classes
+    attack = started.config.attack
+    classes = started.classes
     if attack is not None and attack.kind == "label-flip" and classes is not None:
         return tuple(None if label is None else classes - 1 - label for label in labels)
     if attack is not None and attack.kind == "backdoor":

@@ -17,8 +17,8 @@ from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateS
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, largest_sum, mean_report, report_deviation
 from fedbus.agents.core.rounds.round_sum import RoundSum
-from fedbus.agents.core.rounds.server_update import NormLimit
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.submissions import PendingUpdate
+from fedbus.agents.core.rounds.update_scaling import NormLimit
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.strategies.accumulators import RunningMean
@@ -59,8 +59,10 @@ class MaskedSum:
     def __init__(self, started: RunStarted, plan: RoundPlanned) -> None:
         if plan.protection is None:
             raise UnusableSumError(f"the plan of round {plan.round} is that of a plain run")
-        self._terms, self._planned = terms_of(started.config), plan.protection
-        self._has_reports = not started.config.sites and (not started.simulated or started.simulated.has_reports)
+        self._terms = terms_of(started.config)
+        self._planned = plan.protection
+        is_measured = not started.simulated or started.simulated.has_reports
+        self._has_reports = is_measured and not started.config.sites
         """False if a training function of a simulation trains, because it measures no accuracy and no loss."""
         self._total = np.zeros(plan.values + REPORT_LENGTH, np.uint64)
         self._users = 0
@@ -100,7 +102,8 @@ class MaskedSum:
     def _check_magnitude(self, values: NDArray[np.int64]) -> None:
         """Refuse a sum that honest clients and helpers cannot cause. Masks that do not cancel leave huge values."""
         limit = partial(largest_sum, self._users, len(self._terms.helpers), self._terms.noise, self._planned.clip_norm)
-        largest_value, largest_norm = limit(), limit(values=len(values))
+        largest_value = limit()
+        largest_norm = limit(values=len(values))
         magnitudes = np.abs(values.astype(np.float64))
         if magnitudes.max() > largest_value or np.linalg.norm(magnitudes) > largest_norm:
             raise UnusableSumError(f"the unmasked sum is too large for {self._users} clipped updates and their noise")
@@ -142,7 +145,9 @@ class MaskedRoundSum(RoundSum):
     def helper_sums(self) -> list[Ref] | None:
         """The sum of each helper's masks, or None until all helpers have answered."""
         answers = self._state.answers
-        return [answer.sum for answer in answers.sums.values()] if answers and answers.are_complete else None
+        if answers is None or not answers.are_complete:
+            return None
+        return [answer.sum for answer in answers.sums.values()]
 
     def finish(self, helper_sums: Sequence[Buffer]) -> RunningMean:
         """Return a new accumulator with the sum of the updates, without their masks.
@@ -154,8 +159,11 @@ class MaskedRoundSum(RoundSum):
         self._check_inputs_of_helpers()
         users = len(self._state.counted)
         total = self._masked.unmask(helper_sums)
-        self.privacy, self._accumulator = self._masked.privacy, None
-        if not isinstance(accumulator := self._ready_accumulator(), RunningMean):
+        self.privacy = self._masked.privacy
+        # The model can be computed twice, and the total must not be added twice.
+        self._accumulator = None
+        accumulator = self._ready_accumulator()
+        if not isinstance(accumulator, RunningMean):
             raise StrategyFailedError(f"strategy {self._config.strategy} needs single updates")
         # ``unmask`` has checked that the sum is far from an overflow.
         accumulator.merge(total.astype("<i8", copy=False).data.cast("B"), [1] * users, 0.0)

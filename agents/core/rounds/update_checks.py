@@ -1,4 +1,7 @@
-"""Check the size, the metrics and the values of a plain update against its task."""
+"""Check the size, the metrics and the values of an unmasked update against its task.
+
+The gateway runs these checks before it publishes an update, and a replay repeats them.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.learning.encodings import STATE_ENCODING, Buffer, encoded_size, update_norm
 from fedbus.agents.core.learning.selection import account
-from fedbus.agents.core.rounds.state import code_of
+from fedbus.agents.core.rounds.submissions import code_of
 from fedbus.agents.core.schemas.events import RejectionCode
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.results import UpdateMetrics
@@ -81,31 +84,49 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
     Raises:
         UpdateRefusedError: ``metrics``.
     """
-    config, labels = expected.config, expected.labels
-    if (config.has_real_users or config.code_digest) and not labels:
-        most = config.images_per_user if config.visitors else MAX_WEIGHT
-        if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= most:
-            raise UpdateRefusedError("metrics", f"a real user has 1 to {most} own examples, and no predictions")
-        if metrics.corrected > metrics.judged:
-            raise UpdateRefusedError("metrics", "corrected is at most judged")
-        return
-    if metrics.own_examples:
-        # The gateway cannot see these examples. It checks that there are as many as the task has labelled ones.
-        labelled = sum(label is not None for label in labels)
-        _check_count("examples", metrics.examples, labelled)
-        _check_count("predictions", len(metrics.predictions), 0)
-        _check_count("mismatched_images", metrics.mismatched_images, 0)
-        return
+    is_real_user = expected.config.has_real_users or expected.config.code_digest
+    if is_real_user and not expected.labels:
+        _check_real_user(metrics, expected.config)
+    elif metrics.own_examples:
+        _check_own_examples(metrics, expected.labels)
+    else:
+        _check_task_examples(metrics, expected, has_predictions)
+
+
+def _check_real_user(metrics: UpdateMetrics, config: RunConfig) -> None:
+    """Check the metrics of a site or a visitor. The server has none of its examples, so only limits apply."""
+    most = config.images_per_user if config.visitors else MAX_WEIGHT
+    if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= most:
+        raise UpdateRefusedError("metrics", f"a real user has 1 to {most} own examples, and no predictions")
+    if metrics.corrected > metrics.judged:
+        raise UpdateRefusedError("metrics", "corrected is at most judged")
+
+
+def _check_own_examples(metrics: UpdateMetrics, labels: Sequence[int | None]) -> None:
+    """Check that a client who has trained its own examples claims as many as the task has labelled ones."""
+    labelled = sum(label is not None for label in labels)
+    _check_count("examples", metrics.examples, labelled)
+    _check_count("predictions", len(metrics.predictions), 0)
+    _check_count("mismatched_images", metrics.mismatched_images, 0)
+
+
+def _check_task_examples(metrics: UpdateMetrics, expected: Expected, has_predictions: bool) -> None:
+    """Compute the counts from the client's predictions and the task's labels, and compare them with its own."""
+    config = expected.config
+    labels = expected.labels
     predicts = has_predictions or config.steps.select != "all"
     _check_count("predictions", len(metrics.predictions), len(labels) if predicts else 0)
     top = expected.classes if expected.classes is not None else 2**31
     if not all(0 <= value < top for value in metrics.predictions):
         raise UpdateRefusedError("metrics", f"a prediction must be a class from 0 to {top - 1}")
-    steps, training = config.steps, config.training
+    steps = config.steps
+    training = config.training
     stopped_after = None if training.time_limit_s is None else metrics.trained_images
     epochs = expected.epochs or training.epochs
-    # Without predictions, no example counts as misclassified.
-    predictions = metrics.predictions if predicts else [label or 0 for label in labels]
+    predictions: Sequence[int] = metrics.predictions
+    if not predicts:
+        # Without predictions, no example counts as misclassified.
+        predictions = [label or 0 for label in labels]
     counts = account(predictions, labels, steps, epochs, stopped_after=stopped_after)
     _check_count("examples", metrics.examples, counts.labelled)
     _check_count("mismatched_images", metrics.mismatched_images, counts.mismatched)
@@ -125,7 +146,8 @@ def check_values(data: Buffer, expected: Expected) -> float:
     Raises:
         UpdateRefusedError: ``size``, ``shape``, ``nonfinite``, ``magnitude`` or ``norm``.
     """
-    encoding, bound = expected.config.encoding, expected.largest_value
+    encoding = expected.config.encoding
+    bound = expected.largest_value
     try:
         norm = update_norm(data, encoding, expected.parameters, largest=bound)
     except FedbusError as error:

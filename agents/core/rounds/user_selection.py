@@ -1,19 +1,18 @@
 """Select the users and the stragglers of a round at random, with seeds that follow from the run's seed.
 
 Stragglers train fewer epochs or are dropped, as in Li et al., Federated Optimization in Heterogeneous Networks (2020,
-arXiv 1812.06127), section 5.2. In asynchronous runs, only users without an open task can be selected.
+arXiv 1812.06127), section 5.2.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 import numpy as np
 
-from fedbus.agents.core.schemas.events import RoundClosed, RunStarted, TaskAssigned, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
-from fedbus.bus.schemas.envelope import Stored
 
 
 def round_since_origin(started: RunStarted, number: int) -> int:
@@ -41,49 +40,6 @@ def select_users(users: Sequence[str], count: int, generator: np.random.Generato
     return tuple(users[index] for index in sorted(generator.permutation(len(users))[:count]))
 
 
-class BusyUsers:
-    """Follows the tasks of a run, so that each user has at most one open task.
-
-    What counts is the state at the last update of the previous round. So a dispatcher that restarts while it assigns a
-    round's tasks selects the same users again.
-
-    Args:
-        max_staleness: a task from more than so many rounds ago is no longer open.
-    """
-
-    def __init__(self, max_staleness: int) -> None:
-        self._max_staleness = max_staleness
-        self._sequence = 0
-        self._tasks: dict[str, int] = {}
-        """The round of each user's latest task, until the round that has its update is closed."""
-        self._ended: list[tuple[int, str, int]] = []
-        """Tasks with an update, or that no client can do: sequence of that event, user and round."""
-        self._at_close: dict[str, int] = {}
-
-    def fold(self, stored: Stored) -> None:
-        """Apply one event. Applying it twice changes nothing."""
-        if stored.sequence <= self._sequence:
-            return
-        self._sequence, data = stored.sequence, stored.event.data
-        match data:
-            case TaskAssigned():
-                self._tasks[data.user] = data.round
-            case UpdateSubmitted() | UpdateRejected(code="refused"):
-                self._ended.append((stored.sequence, data.user, data.round))
-            case RoundClosed():
-                for sequence, user, number in self._ended:
-                    if sequence <= data.through and self._tasks.get(user) == number:
-                        del self._tasks[user]
-                self._ended = [ended for ended in self._ended if ended[0] > data.through]
-                self._at_close = dict(self._tasks)
-            case _:
-                pass
-
-    def at(self, number: int) -> Collection[str]:
-        """Return the users who have an open task when round ``number`` is planned."""
-        return {user for user, task in self._at_close.items() if number - task <= self._max_staleness}
-
-
 def without_dropped(config: RunConfig, users: tuple[str, ...], number: int) -> tuple[str, ...]:
     """Return the users selected for round ``number`` without the stragglers, if the run drops them.
 
@@ -93,7 +49,8 @@ def without_dropped(config: RunConfig, users: tuple[str, ...], number: int) -> t
     if spec is None or not spec.drop:
         return users
     chosen = set(_stragglers(users, spec, random_generator(config.seed, "stragglers", number)))
-    return tuple(user for user in users if user not in chosen) or users[:1]
+    remaining = tuple(user for user in users if user not in chosen)
+    return remaining or users[:1]
 
 
 def straggler_epochs(config: RunConfig, users: tuple[str, ...], number: int) -> dict[str, int]:

@@ -1,11 +1,15 @@
-"""Follow the state of each user, which the bus keeps between their tasks. See ``RunConfig.keeps_user_state``."""
+"""Follow the state that each user's next task begins with.
+
+Methods such as SCAFFOLD and Ditto keep a vector for each user between rounds. Any client may get a user's next task, so
+the vector is uploaded with the update, and the dispatcher puts its reference into that task.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from fedbus.agents.core.rounds.state import sequence_in
+from fedbus.agents.core.rounds.submissions import sequence_in
 from fedbus.agents.core.schemas.events import RoundClosed, RoundPlanned, UpdateRejected, UpdateSubmitted
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
@@ -43,7 +47,9 @@ class UserStates:
         data = stored.event.data
         match data:
             case RoundPlanned() if self.are_controls and data.server_state is None and data.round > self._closed:
-                self._first, self._states, self._were_reset = {}, {}, True
+                self._first = {}
+                self._states = {}
+                self._were_reset = True
             case UpdateSubmitted() if data.state is not None and data.round > self._closed:
                 self._submitted[stored.sequence] = data.round, data.user, data.state
             case UpdateRejected() if (sequence := sequence_in(data.attempt)) is not None:

@@ -1,4 +1,8 @@
-"""The round of a run with visitors. It waits without a deadline, and trusts nobody's number of examples."""
+"""Decide when a round closes whose users are the visitors of a website.
+
+The round has *places*, which are tasks that any visitor may take. Nobody knows when visitors come, so it waits without
+a deadline. Visitors are anonymous, so it trusts nobody's number of examples.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,8 @@ import statistics
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
 from fedbus.agents.core.schemas.events import RejectionCode, RoundFailed, UpdateSubmitted
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -29,15 +34,15 @@ class VisitorRound(RoundState):
         return verdict
 
     def _cap_weights(self) -> None:
-        limit = WEIGHT_FACTOR * statistics.median_low(each.weight for each in self.counted.values())
+        limit = WEIGHT_FACTOR * statistics.median_low(pending.weight for pending in self.counted.values())
         for user, pending in self.counted.items():
             if pending.weight > limit:
                 self.counted[user] = replace(pending, capped_weight=limit)
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
         code, reason = super()._find_rejection(update)
-        # Two gateways can each give the same visitor a place. The second place is then lost.
-        if code is None and any(each.update.client == update.client for each in self.counted.values()):
+        # Two gateways can pending give the same visitor a place. The second place is then lost.
+        if code is None and any(pending.update.client == update.client for pending in self.counted.values()):
             self.excluded.add(update.user)
             return "duplicate", "this visitor has another place of the round"
         return code, reason
@@ -47,7 +52,8 @@ class VisitorRound(RoundState):
         if not self.open or self.plan is None:
             return self._failure_of_helpers(now)
         if len(self.counted) + len(self.excluded) < self.plan.users:
-            if (due := self.next_decision_at()) is None or max(now, self.last_time or now) < due:
+            due = self.next_decision_at()
+            if due is None or self._latest_time(now) < due:
                 return None
             return self._close("period" if self.period_s else "quorum")
         if 2 * len(self.counted) > self.plan.quorum:
@@ -59,5 +65,9 @@ class VisitorRound(RoundState):
         """Return when the passing of time may change the result of ``decide``, or None if only events can."""
         if not self.open or self.plan is None:
             return super().next_decision_at()
+        if self.quorum_at is None:
+            return None
+        # The period counts from the time of the plan, which is ``deadline_s`` before its deadline.
         period_end = self.plan.deadline + timedelta(seconds=self.period_s - self.plan.deadline_s)
-        return self.quorum_at and max(period_end, self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s))
+        grace_end = self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s)
+        return max(period_end, grace_end)

@@ -17,7 +17,8 @@ from datetime import datetime
 from typing import Literal
 
 from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
-from fedbus.agents.core.rounds.state import Rejection, RoundState, attempt_of, is_attempt_of_stream
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import Rejection, attempt_of, is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     MasksSummed,

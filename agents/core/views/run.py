@@ -18,7 +18,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from fedbus.agents.core.learning.scores import EvaluationDetails
-from fedbus.agents.core.rounds.asynchronous import RoundRouter, round_state
+from fedbus.agents.core.rounds.round_states import round_state
+from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.engine_kinds import EngineKind
 from fedbus.agents.core.schemas.events import (

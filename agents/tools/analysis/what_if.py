@@ -22,7 +22,7 @@ from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregati
 from fedbus.agents.core.rounds.attacks.hostile_users import select_hostile
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted

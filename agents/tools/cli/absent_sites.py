@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.rounds.plan import learning_rate_of, quorum_of
+from fedbus.agents.core.rounds.plan import quorum_of
+from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, site_states

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.rounds.open_runs import finished_run_sentence, unknown_run_sentence
+from fedbus.agents.core.rounds.run_sentences import finished_run_sentence, unknown_run_sentence
 from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunStarted
 from fedbus.agents.runtime.run_control.run_lookup import end_of
 from fedbus.agents.tools.analysis.text_tables import plain_table

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.score_sums import PooledSums
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.learning.task_type import DecodedDataset
-from fedbus.agents.core.rounds.plan import learning_rate_of
+from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.rounds.user_selection import derived_seed
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import TaskAssigned

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 
 from fedbus.agents.client.trainer import TaskGivenUpError
 from fedbus.agents.core.privacy.accounting import terms_of
-from fedbus.agents.core.rounds.plan import learning_rate_of, round_spec
+from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
 from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned
 from fedbus.agents.core.schemas.protection import Statement

@@ -18,7 +18,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.learning.task import TaskResult
-from fedbus.agents.core.rounds.plan import learning_rate_of, round_spec
+from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
 from fedbus.agents.core.rounds.user_selection import derived_seed, round_since_origin
 from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, Problem, ScoreSums, UserSums

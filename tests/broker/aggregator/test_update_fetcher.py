@@ -12,7 +12,7 @@ from fedbus.agents.aggregator.service import (
     batches,
     fetch_in_order,
 )
-from fedbus.agents.core.rounds.state import PendingUpdate
+from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.runtime.driver import FetchedUpdate
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError

@@ -74,7 +74,8 @@ def select_hostile(spec: AttackSpec, users: Sequence[str]) -> tuple[str, ...]:
     Raises:
         AttackError: there would be none, only hostile users, or more than ``MAX_ATTACKERS``.
     """
-    count, total = round(spec.users * len(users)), number_of(len(users), "users")
+    count = round(spec.users * len(users))
+    total = number_of(len(users), "users")
     if count == 0:
         raise AttackError(
             f"{spec.users:g} of {total} is less than one hostile user",

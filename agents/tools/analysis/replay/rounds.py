@@ -14,7 +14,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
-from fedbus.agents.core.rounds.state import RoundState, attempt_of, is_attempt_of_stream
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import attempt_of, is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
     AGGREGATOR,
     MasksSummed,

@@ -12,7 +12,7 @@ from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import submission
 from fedbus.agents.core.rounds.run_protection import protection_of
-from fedbus.agents.core.rounds.state import is_attempt_of_stream
+from fedbus.agents.core.rounds.submissions import is_attempt_of_stream
 from fedbus.agents.core.rounds.update_checks import (
     Expected,
     UpdateRefusedError,

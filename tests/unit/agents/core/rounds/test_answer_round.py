@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from fedbus.agents.core.rounds.answer_round import AnswerRound
-from fedbus.agents.core.rounds.state import Rejection
+from fedbus.agents.core.rounds.submissions import Rejection
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from tests.builders import START, Stream, assigned, planned, submitted
 

@@ -7,9 +7,9 @@ from datetime import timedelta
 import numpy as np
 import pytest
 
-from fedbus.agents.core.rounds.asynchronous import RoundRouter
-from fedbus.agents.core.rounds.server_update import staleness_factor
+from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
+from fedbus.agents.core.rounds.update_scaling import staleness_factor
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundClosed,

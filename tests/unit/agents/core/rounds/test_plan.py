@@ -4,15 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.rounds.plan import (
-    AssignTasks,
-    PlanRound,
-    ReadDataset,
-    RunState,
-    learning_rate_of,
-    quorum_of,
-    task_spec,
-)
+from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, ReadDataset
+from fedbus.agents.core.rounds.plan import RunState, quorum_of
+from fedbus.agents.core.rounds.task_specs import learning_rate_of, task_spec
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,

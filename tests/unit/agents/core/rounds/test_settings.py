@@ -8,8 +8,9 @@ import pytest
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
-from fedbus.agents.core.rounds.plan import PlanRound, task_spec
+from fedbus.agents.core.rounds.intents import PlanRound
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
+from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, Steps, TrainingSpec
 from fedbus.agents.runtime.run_control.run_file import with_defaults

@@ -7,7 +7,8 @@ from datetime import timedelta
 import numpy as np
 import pytest
 
-from fedbus.agents.core.rounds.state import PendingUpdate, Rejection, RoundState
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
 from fedbus.agents.core.schemas.events import (
     MAX_EXTENSIONS,
     RoundClosed,

@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.learning.scores import halves_of
-from fedbus.agents.core.rounds.plan import PlanRound, RunState
+from fedbus.agents.core.rounds.intents import PlanRound
+from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_criterion, check_settings
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.rounds.state import attempt_of
+from fedbus.agents.core.rounds.submissions import attempt_of
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
 from fedbus.bus.schemas.payload import Payload

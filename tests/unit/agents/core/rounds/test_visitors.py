@@ -11,7 +11,7 @@ import pytest
 import fedbus
 from benchmarks.visitors.rounds import Crowd, in_groups
 from fedbus.agents.core.client_protocol.places import network_of
-from fedbus.agents.core.rounds.asynchronous import round_state
+from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA, PACKAGES
 from fedbus.agents.runtime.run_control.run_toml import as_toml
 from fedbus.agents.tools.starting.preparer import RunPreparer

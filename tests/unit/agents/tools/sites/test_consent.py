@@ -10,7 +10,7 @@ import pytest
 
 from fedbus.agents.core.client_protocol.absence import Attendance
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
-from fedbus.agents.core.rounds.plan import learning_rate_of, round_spec
+from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
 from fedbus.agents.core.schemas.events import TaskAssigned, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import QuorumSpec

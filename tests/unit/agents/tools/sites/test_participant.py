@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.core.rounds.plan import round_spec
+from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import ModelEvaluated, TaskAssigned, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.tools.sites.connection import SiteGateway

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from fedbus.agents.core.rounds.attacks.forging import forged_blocks, largest_shift, largest_step, little_is_enough
+from fedbus.agents.core.rounds.attacks.forged_values import forged_blocks, largest_shift, largest_step, little_is_enough
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
 from fedbus.agents.core.strategies.krum import krum_scores

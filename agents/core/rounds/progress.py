@@ -1,0 +1,72 @@
+"""Record how far a round has come, as the dispatcher needs it to decide on its next action.
+
+The dispatcher does not judge updates. ``RoundState`` does that for the aggregator.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from fedbus.agents.core.schemas.events import (
+    EvaluationFailed,
+    ModelEvaluated,
+    ModelPublished,
+    RoundClosed,
+    RoundFailed,
+    RoundPayload,
+    RoundPlanned,
+    RoundStarted,
+    TaskAssigned,
+)
+
+PROGRESS_EVENTS = (
+    RoundStarted,
+    RoundPlanned,
+    TaskAssigned,
+    RoundClosed,
+    RoundFailed,
+    ModelPublished,
+    ModelEvaluated,
+    EvaluationFailed,
+)
+"""The events that change a ``RoundProgress``."""
+
+
+@dataclass
+class RoundProgress:
+    """The events of one round so far. ``since`` is the time of the first one."""
+
+    since: datetime
+    started: RoundStarted | None = None
+    planned: RoundPlanned | None = None
+    assigned: set[str] = field(default_factory=set)
+    closed: bool = False
+    failed: RoundFailed | None = None
+    published: ModelPublished | None = None
+    evaluated: bool = False
+    evaluation_failed: EvaluationFailed | None = None
+
+    def fold(self, data: RoundPayload) -> None:
+        """Apply one event of this round. Applying it twice changes nothing."""
+        match data:
+            case RoundStarted():
+                self.started = self.started or data
+            case RoundPlanned():
+                self.planned = self.planned or data
+            case TaskAssigned():
+                self.assigned.add(data.user)
+            case RoundClosed():
+                self.closed = True
+            case RoundFailed():
+                if self.published is None:
+                    self.failed = self.failed or data
+            case ModelPublished():
+                if self.failed is None:
+                    self.published = self.published or data
+            case ModelEvaluated():
+                self.evaluated = True
+            case EvaluationFailed():
+                self.evaluation_failed = self.evaluation_failed or data
+            case _:
+                pass

@@ -1,0 +1,58 @@
+"""Choose the state machine for the rounds of a run: synchronous, asynchronous, or with visitors."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
+from fedbus.agents.core.rounds.helper_answers import HelperAnswers
+from fedbus.agents.core.rounds.removal_round import RoundWithRemovals, allows_removals
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.visitor_round import VisitorRound
+from fedbus.agents.core.schemas.events import (
+    RunStarted,
+)
+
+
+def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = False) -> RoundState:
+    """Return the state of round ``number`` before its first event.
+
+    Args:
+        rejects_outliers: see ``RoundState``. Readers that only follow a round, and never close it, do not need it.
+    """
+    config = started.config
+    # Not part of ``Protection``: views and helpers follow rounds too, and should not load the strategies for that.
+    answers = None if config.protection is None else HelperAnswers(config.protection)
+    equal_weights = config.has_equal_weights
+    if config.visitors is not None:
+        period_s = config.visitors.period_s or 0.0
+        round_type = RoundWithRemovals if allows_removals(config) else VisitorRound
+        return round_type(
+            started.run,
+            number,
+            config.quorum,
+            equal_weights=equal_weights,
+            answers=answers,
+            rejects_outliers=rejects_outliers,
+            period_s=period_s,
+        )
+    spec = config.asynchronous
+    if spec is None:
+        return RoundState(
+            started.run,
+            number,
+            config.quorum,
+            equal_weights=equal_weights,
+            answers=answers,
+            rejects_outliers=rejects_outliers,
+            waits_for_all=bool(config.sites),
+        )
+    return AsynchronousRound(
+        started.run,
+        number,
+        config.quorum,
+        equal_weights=equal_weights,
+        answers=answers,
+        rejects_outliers=rejects_outliers,
+        period_s=spec.period_s,
+        max_staleness=spec.max_staleness,
+        is_last=number == config.rounds,
+    )

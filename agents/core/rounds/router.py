@@ -1,0 +1,137 @@
+"""Decide which round of a run receives an event.
+
+An event names the round of its task, and that round usually receives it. But in an asynchronous run, an update can
+count in a later round. A *sequence* is the position of an event in the broker's stream.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator
+
+from fedbus.agents.core.rounds.removal_round import allows_removals, interrupted_round
+from fedbus.agents.core.rounds.submissions import sequence_in
+from fedbus.agents.core.schemas.events import (
+    RoundClosed,
+    RoundFailed,
+    RoundPayload,
+    RoundPlanned,
+    TaskAssigned,
+    UpdateRejected,
+    UpdateSubmitted,
+)
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.bus.schemas.envelope import Stored
+
+
+class RoundRouter:
+    """Assigns the events of one run to its rounds.
+
+    In a synchronous run, each round receives its own events. In an asynchronous run, an update belongs to the first
+    round that closes with it, whatever round its task is from: ``RoundClosed.through`` separates the updates of two
+    rounds. So the events alone decide, and every reader of the stream gets the same result.
+
+    Pass every event of the run once to ``deliveries``, in stream order.
+    """
+
+    def __init__(self, config: RunConfig) -> None:
+        self._is_asynchronous = config.asynchronous is not None
+        self._allows_removals = allows_removals(config)
+        self._last = config.rounds
+        self._bases: dict[int, str] = {}
+        """SHA-256 of each planned round's base model."""
+        self._open_tasks: set[tuple[int, str]] = set()
+        """Round and user of the tasks without an update."""
+        self._collecting: int | None = None
+        """The round that receives updates now."""
+        self._final: int | None = None
+        """The round after which no other one receives updates."""
+        self._closed: list[tuple[int, int]] = []
+        """For each closed round, the sequence of its last update and its number."""
+        self._undecided: list[tuple[int, Stored]] = []
+        """Events about updates since the last closed round, each with the position that decides on its round."""
+        self._waiting: tuple[Stored, ...] = ()
+        self._refused: dict[int, int] = {}
+        """The own round of each update without an open task, by sequence."""
+
+    def deliveries(self, stored: Stored) -> Iterator[tuple[int, Stored]]:
+        """Yield the events to apply now, each with the number of its round: this one, and those that waited for it."""
+        numbers = self.rounds_of(stored)
+        for number in numbers:
+            yield number, stored
+        if isinstance(stored.event.data, RoundPlanned):
+            for number in numbers:
+                for event in self.waiting():
+                    yield number, event
+
+    def rounds_of(self, stored: Stored) -> tuple[int, ...]:
+        """Return the numbers of the rounds that receive this event. Empty if it belongs to none, or has to wait."""
+        data = stored.event.data
+        if not isinstance(data, RoundPayload) or data.round == 0:
+            return ()
+        if self._allows_removals and (interrupted := interrupted_round(data)):
+            return interrupted, data.round
+        if not self._is_asynchronous:
+            return (data.round,)
+        match data:
+            case RoundPlanned():
+                self._plan(data)
+            case TaskAssigned():
+                self._open_tasks.add((data.round, data.user))
+            case UpdateSubmitted():
+                if (data.round, data.user) not in self._open_tasks or data.base_model != self._bases.get(data.round):
+                    # The own round rejects it, as in a synchronous run.
+                    self._refused[stored.sequence] = data.round
+                    return (data.round,)
+                self._open_tasks.remove((data.round, data.user))
+                return self._collect(stored.sequence, stored)
+            case UpdateRejected():
+                return self._fold_rejection(stored, data)
+            case RoundClosed() | RoundFailed():
+                self._end(data)
+            case _:
+                pass
+        return (data.round,)
+
+    def waiting(self) -> tuple[Stored, ...]:
+        """Return the events that the round planned last has to receive directly after its plan."""
+        return self._waiting
+
+    def _plan(self, data: RoundPlanned) -> None:
+        if data.round not in self._bases:
+            self._bases[data.round] = data.base_model.sha256
+            self._collecting = data.round
+            self._waiting = tuple(event for _, event in self._undecided)
+
+    def _collect(self, position: int, stored: Stored) -> tuple[int, ...]:
+        """Return the round that is collecting updates, if any. Keep the event, in case that round closes without it."""
+        if self._final is not None:
+            return (self._final,)
+        self._undecided.append((position, stored))
+        return () if self._collecting is None else (self._collecting,)
+
+    def _fold_rejection(self, stored: Stored, data: UpdateRejected) -> tuple[int, ...]:
+        """Return the round of the rejected update, or of a task that no client can do."""
+        if (sequence := sequence_in(data.attempt)) is None:
+            if data.code == "refused":
+                self._open_tasks.discard((data.round, data.user))
+            return self._collect(stored.sequence, stored)
+        if sequence in self._refused:
+            return (self._refused[sequence],)
+        # The update belongs to the first round that has closed at or after its sequence.
+        index = bisect_left(self._closed, (sequence, 0))
+        if index == len(self._closed):
+            return self._collect(sequence, stored)
+        _, number = self._closed[index]
+        return (number,)
+
+    def _end(self, data: RoundClosed | RoundFailed) -> None:
+        if data.round != self._collecting:
+            return
+        self._collecting = None
+        if isinstance(data, RoundFailed) or data.round >= self._last:
+            self._final = data.round
+            self._undecided = []
+            return
+        self._closed.append((data.through, data.round))
+        self._undecided = [(position, event) for position, event in self._undecided if position > data.through]

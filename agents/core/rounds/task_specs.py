@@ -1,0 +1,62 @@
+"""Derive the specification of a round's tasks from the settings of its run.
+
+The dispatcher stores one ``TaskSpec`` for each round. Clients download it to learn how they have to train.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from fedbus.agents.core.learning.local_method import corrects_steps
+from fedbus.agents.core.rounds.intents import PlanRound
+from fedbus.agents.core.schemas.events import (
+    RunStarted,
+)
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.bus.schemas.values import Ref
+
+MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
+"""The smallest normal float32: clients compute in float32, where a smaller learning rate could become 0."""
+
+
+def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
+    """Return the settings that all tasks of the planned round share."""
+    spec = round_spec(started, plan.started.round, plan.base_model, plan.learning_rate)
+    control = plan.server_state if spec.has_control else None
+    return spec.model_copy(update={"protection": plan.terms.for_clients, "control": control, "sums": plan.sums})
+
+
+def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate: float) -> TaskSpec:
+    """Return the settings of a round's training, without its protection and the server's control variate."""
+    training = started.config.training
+    steps = started.config.steps
+    spec = TaskSpec(
+        run=started.run,
+        round=number,
+        artifacts=started.artifacts,
+        base_model=base_model,
+        kind=started.config.kind,
+        learning_rate=learning_rate,
+        epochs=training.epochs,
+        augmentations=steps.augmentations,
+        select=steps.select,
+        batch_size=steps.batch_size,
+        # Clients of earlier versions do not know this field. The tasks' seed says the same.
+        augmentation=training.augmentation.model_copy(update={"per_image": False}),
+        time_limit_s=training.time_limit_s,
+        corrections=training.corrections,
+        encoding=started.config.encoding,
+        has_control=started.config.strategy == SCAFFOLD,
+        **{name: getattr(training, name) for name in LocalMethods.model_fields},
+    )
+    if corrects_steps(spec) or spec.ditto:
+        # Clients of earlier versions refuse this field, so only the tasks that they would get wrong have it.
+        return spec.model_copy(update={"statistics": started.statistics})
+    return spec
+
+
+def learning_rate_of(config: RunConfig, number: int) -> float:
+    """Return the learning rate of round ``number`` (1, 2, …), with its decay, but at least ``MIN_LEARNING_RATE``."""
+    decayed = config.training.learning_rate * config.training.learning_rate_decay ** (number - 1)
+    return max(float(decayed), MIN_LEARNING_RATE)
