@@ -21,7 +21,7 @@ from fedbus.agents.core.client_protocol.messages import (
     WholeUpdate,
 )
 from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
-from fedbus.agents.core.client_protocol.runs import RunLine
+from fedbus.agents.core.client_protocol.run_lines import RunLine
 from fedbus.agents.core.fits.study import MISSING
 from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.learning.task import MAX_JOINED

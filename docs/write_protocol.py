@@ -25,7 +25,7 @@ from fedbus.agents.core.client_protocol import messages
 from fedbus.agents.core.client_protocol.error_codes import CLOSE_REASONS, ERRORS, REJECTIONS
 from fedbus.agents.core.client_protocol.leases import RETURN_S
 from fedbus.agents.core.client_protocol.presence import HELLO_S, SILENT_HEARTBEATS
-from fedbus.agents.core.client_protocol.task_scheduler import FIRST_SLOTS
+from fedbus.agents.core.client_protocol.reputation import FIRST_SLOTS
 from fedbus.agents.core.learning.augment import augment, mix
 from fedbus.agents.core.learning.encodings import BLOCK, encode_update
 from fedbus.agents.core.learning.limits import LARGEST_VALUE

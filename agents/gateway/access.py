@@ -20,14 +20,9 @@ from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fedbus.agents.core.client_protocol.access import (
-    AccessRefusedError,
-    AccessTable,
-    Failures,
-    Grant,
-    Required,
-    TokenBucket,
-)
+from fedbus.agents.core.client_protocol.access import AccessTable
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant, Required
+from fedbus.agents.core.client_protocol.rate_limits import Failures, TokenBucket
 from fedbus.agents.core.schemas.events import MAX_PROCESS_ID
 from fedbus.agents.gateway.cross_origin import TOKEN_ORIGIN, OriginRule, how_to_admit
 from fedbus.agents.gateway.origins import usable_origins

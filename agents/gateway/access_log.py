@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 
-from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.site_data import SiteData, SiteDataIndex
 from fedbus.agents.core.schemas.events import UpdateSubmitted, UserEvaluated
 from fedbus.bus.broker.audit import AuditTrail

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from websockets import exceptions
 from websockets.frames import DATA_OPCODES, Frame
 
-from fedbus.agents.core.client_protocol.access import TokenBucket
+from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
 
 log = logging.getLogger(__name__)
 # The reasons that an ``AbortTimer`` logs.

@@ -21,9 +21,9 @@ from datetime import UTC, datetime
 from typing import Any, Self
 
 from fedbus.agents.core.client_protocol import effects
-from fedbus.agents.core.client_protocol.access import AccessRefusedError
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.client_protocol.seats import Seats

@@ -9,7 +9,7 @@ from starlette.datastructures import Headers, QueryParams
 from starlette.responses import PlainTextResponse
 from starlette.types import Receive, Scope, Send
 
-from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
 from fedbus.agents.core.schemas.events import Progress, RunStarted
 from fedbus.agents.gateway.access import GRANT, address_of, refusal

@@ -19,7 +19,7 @@ from pydantic import ValidationError
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
-from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.helper_rules import check_joined
 from fedbus.agents.core.rounds.run_protection import protection_of

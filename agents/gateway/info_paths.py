@@ -7,7 +7,7 @@ from importlib.metadata import version
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
 

@@ -10,7 +10,7 @@ import hashlib
 import hmac
 from collections.abc import Iterable
 
-from fedbus.agents.core.client_protocol.access import AccessRefusedError
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.broker.settings import BusSettings

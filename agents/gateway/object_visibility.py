@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 
-from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.gateway.core_driver import LAG_S, CoreDriver
 from fedbus.agents.gateway.run_objects import ObjectsByRun
 from fedbus.agents.gateway.site_presence import SitePresence

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
-from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver

@@ -15,7 +15,7 @@ import time
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
-from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.seats import Holder
 from fedbus.agents.gateway.access import GRANT, address_of, process_of
 from fedbus.agents.gateway.core_driver import CoreDriver

@@ -18,7 +18,8 @@ from hypothesis.stateful import (
 )
 
 from fedbus.agents.core.client_protocol import effects, updates
-from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.core.client_protocol.declined_tasks import MIN_DECLINES
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS, TaskKey, key_of
 from fedbus.agents.core.client_protocol.messages import (
     Leave,
@@ -32,7 +33,6 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_whole,
 )
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
-from fedbus.agents.core.client_protocol.task_deadlines import MIN_DECLINES
 from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, UpdateSubmitted
 from tests.builders import RUN, submitted
 from tests.conftest import examples

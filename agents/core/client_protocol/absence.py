@@ -38,15 +38,17 @@ class _Awaited:
     sites: set[str] = field(default_factory=set)
 
     def arrived(self, site: str) -> None:
-        self.needed -= site in self.sites
-        self.sites.discard(site)
+        if site in self.sites:
+            self.sites.remove(site)
+            self.needed -= 1
 
 
 class Attendance:
     """What the sites of one open run still owe. ``problems`` has the latest answer of each."""
 
     def __init__(self, started: RunStarted) -> None:
-        self._run, self._config = started.run, started.config
+        self._run = started.run
+        self._config = started.config
         self.problems: dict[str, Problem | None] = {}
         self._waiting_since: dict[str, float] = {}
         self._plan: RoundPlanned | None = None
@@ -67,7 +69,8 @@ class Attendance:
                 if data.problem is None:
                     self._waiting_since.pop(data.user, None)
             case RoundPlanned():
-                self._plan, self._updates = data, _Awaited(data.quorum)
+                self._plan = data
+                self._updates = _Awaited(data.quorum)
             case TaskAssigned() if data.user in self._config.sites:
                 self._updates.sites.add(data.user)
             case UpdateSubmitted() if self._plan and data.round == self._plan.round:
@@ -87,21 +90,12 @@ class Attendance:
             if problem in _AWAITED_PROBLEMS:
                 self._waiting_since.setdefault(site, now)
 
-        def own_reason(site: str, deadline_s: float) -> Problem | None:
-            problem = self.problems.get(site)
-            has_time = problem in _AWAITED_PROBLEMS and now - self._waiting_since[site] < deadline_s
-            return None if has_time else problem
-
-        def excused(awaited: _Awaited, deadline_s: float) -> Iterator[tuple[str, Problem]]:
-            for site in sorted(awaited.sites) if awaited.needed <= 0 else ():
-                if problem := own_reason(site, deadline_s) or why_absent(site, deadline_s):
-                    yield site, problem
-
         for (number, model), awaited in self._scores.items():
-            for site, problem in excused(awaited, self._config.quorum.deadline_s):
+            for site, problem in self._excused(awaited, self._config.quorum.deadline_s, why_absent, now):
                 yield UserEvaluated(run=self._run, round=number, user=site, model=model, problem=problem)
-        if (plan := self._plan) is not None:
-            for site, problem in excused(self._updates, plan.deadline_s):
+        plan = self._plan
+        if plan is not None:
+            for site, problem in self._excused(self._updates, plan.deadline_s, why_absent, now):
                 yield UpdateRejected(
                     run=self._run,
                     round=plan.round,
@@ -111,3 +105,20 @@ class Attendance:
                     reason=PROBLEMS[problem],
                     client=site,
                 )
+
+    def _excused(
+        self, awaited: _Awaited, deadline_s: float, why_absent: WhyAbsent, now: float
+    ) -> Iterator[tuple[str, Problem]]:
+        """Yield the awaited sites without which the run can go on, each with the reason."""
+        if awaited.needed > 0:
+            return
+        for site in sorted(awaited.sites):
+            problem = self._reported_problem(site, deadline_s, now) or why_absent(site, deadline_s)
+            if problem:
+                yield site, problem
+
+    def _reported_problem(self, site: str, deadline_s: float, now: float) -> Problem | None:
+        """Return the problem that a site has reported, unless the site still has time to solve it."""
+        problem = self.problems.get(site)
+        has_time = problem in _AWAITED_PROBLEMS and now - self._waiting_since[site] < deadline_s
+        return None if has_time else problem

@@ -154,7 +154,8 @@ class CommitUpdate:
 
     def submission(self, update: Ref, norm: float | None, now: float, state: Ref | None = None) -> UpdateSubmitted:
         """Return the event for the stored update, whose L2 norm is ``norm``, and the user's stored state."""
-        lease, hello = self.upload.lease, self.upload.connection.hello
+        lease = self.upload.lease
+        hello = self.upload.connection.hello
         assert hello is not None
         event = submission(
             lease.record.task,

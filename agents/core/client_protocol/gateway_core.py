@@ -15,7 +15,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession
+from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
+from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.effects import (
     AwaitSequence,
     CommitUpdate,
@@ -121,7 +122,7 @@ class GatewayCore:
     def left_out(self) -> Counter[str]:
         """Return for each open run how many clients get none of its tasks, if there are any."""
         sessions = (session for _, session in self.clients)
-        closed = (self.runs.closed_to(each) for each in sessions)
+        closed = (self.runs.closed_to(session) for session in sessions)
         return Counter(run for runs in closed for run in runs)
 
     @property
@@ -157,7 +158,8 @@ class GatewayCore:
                 chunk_of, offset, data = parse_chunk(frame)
                 self.uploads.chunk(connection, chunk_of, offset, data)
         except ProtocolError as error:
-            lease, upload = getattr(message, "lease", None), getattr(message, "upload", chunk_of)
+            lease = getattr(message, "lease", None)
+            upload = getattr(message, "upload", chunk_of)
             self.presence.refuse(connection, error, now, lease, upload)
 
     def _handle(self, connection: ClientSession, message: ClientMessage, now: float) -> None:
@@ -191,7 +193,8 @@ class GatewayCore:
             return
         lease.phase = max(phase, lease.phase)
         self.pool.advance(lease, now)
-        connection.progress_at, connection.busy = now, True
+        connection.progress_at = now
+        connection.busy = True
         fields = lease.about | {"client": connection.client, "phase": message.phase, "images_seen": 0}
         details = message.model_dump(exclude={"type", "lease"})
         fields |= self.runs.protection_of(lease.record.task.run).public(details) or {}

@@ -46,16 +46,21 @@ class KeptTasks:
 
     def add(self, key: TaskKey, delivery: TaskDelivery, now: float) -> None:
         """Keep a task, in place of an earlier delivery of it."""
-        self._of_runs.setdefault(key[0], OrderedDict())[key] = delivery
+        run, _, _ = key
+        self._of_runs.setdefault(run, OrderedDict())[key] = delivery
         self.return_at = min(self.return_at, now + RETURN_EVERY_S)
 
     def remove(self, key: TaskKey) -> None:
         """Stop keeping a task, if it is kept."""
-        tasks = self._of_runs.get(key[0])
-        if tasks is not None and tasks.pop(key, None) is not None and not tasks:
-            del self._of_runs[key[0]]
-            if not self._of_runs:
-                self.return_at = inf
+        run, _, _ = key
+        tasks = self._of_runs.get(run)
+        if tasks is None or key not in tasks:
+            return
+        del tasks[key]
+        if not tasks:
+            del self._of_runs[run]
+        if not self._of_runs:
+            self.return_at = inf
 
     def hand_out(self, take: Callable[[TaskDelivery], bool]) -> None:
         """Pass each run's tasks to ``take``, until it returns False for one. The tasks before that one are removed."""

@@ -1,4 +1,8 @@
-"""The gateway's leases: which client works on which task."""
+"""Record which client works on which task.
+
+A *lease* is one client's right to submit the update of one task. ``TaskPool`` grants and ends leases, and
+``TaskDeadlines`` sets their times, which are seconds of a monotonic clock.
+"""
 
 from __future__ import annotations
 
@@ -113,8 +117,11 @@ class Lease:
         """Return the durations for ``update.submitted``; None if another process granted the lease."""
         if self.granted_at is None or self.begun_at is None or self.done_at is None:
             return None
-        upload_s, complete_s, submitted_s = (at - self.granted_at for at in (self.begun_at, self.done_at, now))
-        return UploadTimings(upload_s=upload_s, complete_s=complete_s, submitted_s=submitted_s)
+        return UploadTimings(
+            upload_s=self.begun_at - self.granted_at,
+            complete_s=self.done_at - self.granted_at,
+            submitted_s=now - self.granted_at,
+        )
 
     @property
     def about(self) -> dict[str, object]:
@@ -162,9 +169,8 @@ class LeaseTable:
         """
         lease = Lease(record, granted_at=granted_at, halvings=halvings)
         others = self.holders(lease.key)
-        if len(others) == MOST_HOLDERS or any(
-            not other.shareable or other.record.client == record.client for other in others
-        ):
+        is_blocked = any(not other.shareable or other.record.client == record.client for other in others)
+        if is_blocked or len(others) == MOST_HOLDERS:
             raise ValueError(f"{lease.id}: the task has a lease")
         self.add(lease)
         return lease
@@ -216,9 +222,14 @@ class LeaseTable:
         The caller has to end the second group. Leases that are committing are in neither, unless the client names them.
         """
         names = set(held)
-        leases = self.of_client(client)
-        resumed = [lease for lease in leases if lease.id in names]
-        return resumed, [lease for lease in leases if lease.id not in names and not lease.committing]
+        resumed = []
+        given_up = []
+        for lease in self.of_client(client):
+            if lease.id in names:
+                resumed.append(lease)
+            elif not lease.committing:
+                given_up.append(lease)
+        return resumed, given_up
 
     def end(self, lease: Lease, outcome: LeaseOutcome | None = None) -> bool:
         """Remove a lease and remember its outcome; return False if it had ended before."""
@@ -227,7 +238,8 @@ class LeaseTable:
         self._by_key[lease.key].remove(lease)
         if not self._by_key[lease.key]:
             del self._by_key[lease.key]
-        self._by_token[lease.record.token] -= not lease.shareable
+        if not lease.shareable:
+            self._by_token[lease.record.token] -= 1
         if not self._by_token[lease.record.token]:
             del self._by_token[lease.record.token]
         of_client = self._by_client[lease.record.client]
@@ -242,5 +254,7 @@ class LeaseTable:
 
     def outcome(self, lease: str, client: str) -> tuple[LeaseOutcome, LeaseRecord] | None:
         """Return how a lease of this client ended, if the table remembers it."""
-        ended = self._outcomes.get(lease)
-        return ended if ended is not None and ended[1].client == client else None
+        if lease not in self._outcomes:
+            return None
+        outcome, record = self._outcomes[lease]
+        return (outcome, record) if record.client == client else None

@@ -53,6 +53,8 @@ each unknown field or entry."""
 _LONG_NUMBER = re.compile(r"(?<![0-9])[0-9]{65}")
 """The start of a number with more digits than any name or digest. The time to parse a number grows with the square of
 its digits."""
+_LONG_ENTRY = 500
+"""Only entries with more characters are searched for such a number. A shorter number is still parsed quickly."""
 
 LeaseId = Annotated[
     str, Field(min_length=1, max_length=250, pattern=r"^[A-Za-z0-9._-]+$", description="the lease of the task")
@@ -313,13 +315,16 @@ def frames_of(messages: Iterable[Frozen | bytes], *, several: bool) -> Iterator[
             if frame:
                 yield _joined(frame)
             yield message
-            frame, size = [], 0
+            frame = []
+            size = 0
             continue
         text = message.model_dump_json()
         if frame and (not several or size + len(text) > MAX_TEXT_BYTES // 2):
             yield _joined(frame)
-            frame, size = [], 0
+            frame = []
+            size = 0
         frame.append(text)
+        # After ``welcome``, the frame counts as full.
         size += MAX_TEXT_BYTES if isinstance(message, Welcome) else len(text) + 1
     if frame:
         yield _joined(frame)
@@ -342,7 +347,7 @@ def _reject_slow_json(text: str) -> None:
     """Reject a message of more than ``_SHORT_TEXT`` characters that would take long to parse."""
     if text.count(":") > _MAX_COLONS or text.count(",") > _MAX_COMMAS:
         raise ProtocolError("bad_message", "it has too many fields or entries")
-    if any(len(part) > 500 and _LONG_NUMBER.search(part) for part in text.split(",")):
+    if any(len(part) > _LONG_ENTRY and _LONG_NUMBER.search(part) for part in text.split(",")):
         raise ProtocolError("bad_message", "a number has too many digits")
 
 
@@ -363,7 +368,8 @@ def parse_whole(frame: bytes) -> tuple[WholeUpdate, memoryview] | None:
         raise ProtocolError(
             "too_large", f"the JSON part of an update may have at most {MAX_TEXT_BYTES} bytes, and must be in its frame"
         )
-    text, data = frame[start : start + size], memoryview(frame)[start + size :]
+    text = frame[start : start + size]
+    data = memoryview(frame)[start + size :]
     if size > _SHORT_TEXT:
         _reject_slow_json(text.decode("latin-1"))
     if len(data) > MAX_CHUNK_BYTES:

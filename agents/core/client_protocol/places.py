@@ -1,5 +1,7 @@
 """Decide which visitor may take a place of a round.
 
+A *place* is a task that any visitor of a website may take, and fill with an update from its own examples.
+
 A visitor chooses its own name, so one person can be many. So the visitors of one network address are limited too.
 Events have no addresses, so each gateway counts them alone, and forgets them when it restarts.
 """
@@ -31,11 +33,13 @@ class PlaceRules:
     """Counts the places that visitors work on or have filled."""
 
     def __init__(self, runs: Runs, leases: LeaseTable) -> None:
-        self._runs, self._leases = runs, leases
+        self._runs = runs
+        self._leases = leases
 
     def fill(self, lease: Lease) -> None:
         """Count an accepted update at once. The gateway reads its event later."""
-        if (round_ := self._runs.visitor_round(*lease.key[:2])) is not None:
+        round_ = self._runs.visitor_round(lease.record.task.run, lease.record.task.round)
+        if round_ is not None:
             visitor = lease.record.client
             round_.clients.setdefault(visitor, set()).add(lease.record.task.user)
             round_.networks.setdefault(network_of(lease.address), set()).add(visitor)

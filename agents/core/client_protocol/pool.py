@@ -1,4 +1,4 @@
-"""Distributes tasks from the broker to clients, each under a lease.
+"""Distribute tasks from the broker to clients, each under a *lease*: the client's right to submit the task's update.
 
 A task that a second client may do as well goes back to the broker. The broker delivers it again as a new attempt, which
 has a separate lease. The first accepted update counts.
@@ -12,7 +12,8 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import inf
 
-from fedbus.agents.core.client_protocol.connections import ClientRegistry
+from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
+from fedbus.agents.core.client_protocol.declined_tasks import DeclinedTasks
 from fedbus.agents.core.client_protocol.effects import (
     AckTask,
     DeleteSpooled,
@@ -37,15 +38,15 @@ from fedbus.agents.core.client_protocol.leases import (
 )
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import Assignment, ProtocolError, TaskRevoked
-from fedbus.agents.core.client_protocol.runs import Ended, Runs
-from fedbus.agents.core.client_protocol.task_deadlines import DeclinedTasks, TaskDeadlines
+from fedbus.agents.core.client_protocol.open_run import Ended
+from fedbus.agents.core.client_protocol.reputation import Reputation, Speeds
+from fedbus.agents.core.client_protocol.runs import Runs
+from fedbus.agents.core.client_protocol.task_deadlines import TaskDeadlines
 from fedbus.agents.core.client_protocol.task_scheduler import (
     MAX_FETCH,
     Eligibility,
     RankedQueue,
-    Reputation,
     ScheduledTask,
-    Speeds,
     TaskScheduler,
 )
 from fedbus.agents.core.client_protocol.uploads import Uploads
@@ -159,18 +160,7 @@ class TaskPool:
         """
         self._forget(client)
         for record in brought:
-            lease = Lease(record)
-            holders = self.leases.holders(lease.key)
-            free = len(holders) < MOST_HOLDERS and all(other.record.client != client for other in holders)
-            if (connection := self._clients.get(client)) and self._runs.visitor_round(*lease.key[:2]):
-                lease.address = connection.address
-                is_unread = record.sequence > self._runs.sequence
-                free &= is_unread or self.scheduler.place_rules.allows(connection, *lease.key[:2])
-            # The event that ended the task may not have been read yet.
-            ended = self.leases.outcome(lease.id, client) is not None
-            if free and not ended and not self._runs.why_over(lease.key, record.sequence):
-                self.leases.add(lease)
-                self._deadlines.disconnect(lease, now)
+            self._adopt(client, record, now)
         resumed, given_up = self.leases.split(client, held)
         for lease in given_up:
             self.give_back(lease, outcome="returned")
@@ -179,6 +169,26 @@ class TaskPool:
             if not lease.shareable:
                 self._shareable.pop(lease.id, None)
         return tuple(lease.id for lease in resumed)
+
+    def _adopt(self, client: str, record: LeaseRecord, now: float) -> None:
+        """Add a lease that another process has granted, if its task is open and has room for this client."""
+        lease = Lease(record)
+        task = record.task
+        holders = self.leases.holders(lease.key)
+        if len(holders) >= MOST_HOLDERS or any(other.record.client == client for other in holders):
+            return
+        connection = self._clients.get(client)
+        if connection and self._runs.visitor_round(task.run, task.round):
+            lease.address = connection.address
+            is_read = record.sequence <= self._runs.sequence
+            if is_read and not self.scheduler.place_rules.allows(connection, task.run, task.round):
+                return
+        # The event that ended the task may not have been read yet.
+        has_ended = self.leases.outcome(lease.id, client) is not None
+        if has_ended or self._runs.why_over(lease.key, record.sequence):
+            return
+        self.leases.add(lease)
+        self._deadlines.disconnect(lease, now)
 
     def disconnect(self, client: str, now: float) -> None:
         """Keep the leases of a disconnected client until it returns or they expire."""
@@ -219,11 +229,8 @@ class TaskPool:
         self.returned += 1
         self._end(lease, outcome)
         if self.leases.holders(lease.key):
-            if (
-                delay_s
-                and self.scheduler.required(lease.key) is not Eligibility.NONE
-                and (delivery := self._deliveries.get(lease.key)) is not None
-            ):
+            delivery = self._deliveries.get(lease.key)
+            if delay_s and delivery is not None and self.scheduler.required(lease.key) is not Eligibility.NONE:
                 # A second client may do the task, but only after the delay.
                 self._offered.add(lease.key)
                 self._effects.add(ReturnTask(delivery, delay_s))
@@ -295,6 +302,7 @@ class TaskPool:
         self.fetch()
 
     def _continue(self) -> None:
+        """Look for more work, after a client has asked for a task or a lease has ended."""
         if self._shareable or self._kept:
             self._offer_at = min(self._offer_at, self._ticked_at + SECOND_HOLDER_CHECK_S)
         self.fetch()
@@ -330,11 +338,16 @@ class TaskPool:
         if self._fetching or not self.is_caught_up:
             return
         count = self.scheduler.fetch_count()
-        if count or self._sweep:
-            self._fetching, self._sweep = True, False
+        if not count and not self._sweep:
+            return
+        self._fetching = True
+        self._sweep = False
+        if count:
             # The more tasks of other runs came first, the more may follow.
-            ahead = min(len(self._kept), MAX_FETCH) if count else 0
-            self._effects.add(FetchTasks(max(1, count, ahead), FETCH_S if count else SWEEP_S))
+            ahead = min(len(self._kept), MAX_FETCH)
+            self._effects.add(FetchTasks(max(count, ahead), FETCH_S))
+        else:
+            self._effects.add(FetchTasks(1, SWEEP_S))
 
     def lease_fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
         """Lease the fetched tasks to waiting clients.
@@ -347,17 +360,22 @@ class TaskPool:
         queues = {run: self.scheduler.ranked_queue(run) for run in runs}
         for delivery in deliveries:
             self._kept.remove(key_of(_task_in(delivery)))
-        if left := [delivery for delivery in deliveries if not self._assign(delivery, queues, now)]:
-            keeps = self._kept or self.scheduler.fetch_count()
-            for delivery in left:
-                task = _task_in(delivery)
-                # Only a fetch disconnects the clients that are too old for a run, and only if its start was read.
-                # A kept task for an absent device would block the tasks of its run behind it.
-                if keeps and task.run in self._runs and task.holder is None:
-                    self._kept.add(key_of(task), delivery, now)
-                else:
-                    self._effects.add(ReturnTask(delivery, RETURN_EVERY_S if keeps else 0.0))
+        unassigned = [delivery for delivery in deliveries if not self._assign(delivery, queues, now)]
+        if unassigned:
+            self._keep_or_return(unassigned, now)
         self._continue()
+
+    def _keep_or_return(self, unassigned: Sequence[TaskDelivery], now: float) -> None:
+        """Keep tasks without a client while others are awaited behind them, and return the rest to the broker."""
+        keeps = self._kept or self.scheduler.fetch_count()
+        for delivery in unassigned:
+            task = _task_in(delivery)
+            # Only a fetch disconnects the clients that are too old for a run, and only if its start was read.
+            # A kept task for an absent device would block the tasks of its run behind it.
+            if keeps and task.run in self._runs and task.holder is None:
+                self._kept.add(key_of(task), delivery, now)
+            else:
+                self._effects.add(ReturnTask(delivery, RETURN_EVERY_S if keeps else 0.0))
 
     def _assign_kept(self, now: float) -> None:
         queues = {run: self.scheduler.ranked_queue(run) for run in self._kept.runs}
@@ -389,7 +407,8 @@ class TaskPool:
         return choice is not None or bool(holders)
 
     def _grant(self, delivery: TaskDelivery, task: TaskAssigned, choice: ScheduledTask, now: float) -> None:
-        client, connection = choice.connection.client, choice.connection
+        client = choice.connection.client
+        connection = choice.connection
         record = LeaseRecord(
             task=task,
             client=client,
@@ -431,6 +450,7 @@ class TaskPool:
         for delivery in self._kept.due(now):
             self._effects.add(ReturnTask(delivery, 0.0))
         if now >= self._extend_at:
+            # A report can then be late or lost without the broker delivering the task again.
             self._extend_at = now + ACK_WAIT_S / 3
             leased = (delivery for key, delivery in self._deliveries.items() if key not in self._offered)
             if in_progress := (*leased, *self._kept):

@@ -1,4 +1,6 @@
-"""Connections of clients: handshake, refusal of outdated clients, replacement, timeout and end.
+"""Follow a client's connection from its handshake to its end.
+
+A client works on each task under a *lease*, which outlasts a lost connection so that the client can resume it.
 
 This module does no I/O itself. It queues *effects*, such as ``CheckToken``, which the gateway performs.
 """
@@ -6,11 +8,10 @@ This module does no I/O itself. It queues *effects*, such as ``CheckToken``, whi
 from __future__ import annotations
 
 import logging
-import re
 from collections.abc import Iterable
 
-from fedbus.agents.core.client_protocol.access import OPEN, AccessRefusedError, Grant, TokenBucket
-from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession
+from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
+from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.effects import CheckToken, CloseConnection, Effects
 from fedbus.agents.core.client_protocol.error_codes import (
     ERRORS,
@@ -21,6 +22,7 @@ from fedbus.agents.core.client_protocol.error_codes import (
     CloseReason,
     close_reason_after,
 )
+from fedbus.agents.core.client_protocol.grants import OPEN, AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import (
@@ -31,7 +33,9 @@ from fedbus.agents.core.client_protocol.messages import (
     ProtocolError,
     Welcome,
 )
+from fedbus.agents.core.client_protocol.outdated_clients import why_outdated, why_unable
 from fedbus.agents.core.client_protocol.pool import TaskPool
+from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
 from fedbus.agents.core.client_protocol.uploads import Uploads
 
 log = logging.getLogger(__name__)
@@ -43,9 +47,6 @@ _NO_CLASS_SUMS = (
     "this client is too old for a run with --strategy class-sums: reload the page, or install the gateway's version of "
     "fedbus-client or fedbus"
 )
-_BROWSER_ENGINE = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")
-_NATIVE_ENGINES = frozenset({"onnxruntime-training native", "synthetic native"})
-_ANY_NATIVE = _NATIVE_ENGINES | {"onnxruntime native", "onnxruntime native, converted"}
 
 
 class Presence:
@@ -105,7 +106,8 @@ class Presence:
     def refuse_unable(self, now: float) -> None:
         """Disconnect the clients that do not know the methods of runs, and give their tasks to others."""
         for name, connection in self._clients:
-            if connection.hello is not None and (reason := _why_unable(connection.hello)) is not None:
+            reason = why_unable(connection.hello) if connection.hello else None
+            if reason is not None:
                 self.refuse(connection, self._outdated(name, reason), now)
                 self._pool.take_back(name)
 
@@ -135,7 +137,10 @@ class Presence:
             raise ProtocolError("twice", "send hello only once")
         if hello.protocol != PROTOCOL_VERSION:
             raise ProtocolError("version", f"this gateway supports protocol version {PROTOCOL_VERSION}")
-        if (reason := why_outdated(hello) or (_why_unable(hello) if has_methods else None)) is not None:
+        reason = why_outdated(hello)
+        if reason is None and has_methods:
+            reason = why_unable(hello)
+        if reason is not None:
             raise self._outdated(hello.client, reason)
         connection.busy = True
         self._effects.add(CheckToken(connection, hello))
@@ -165,13 +170,13 @@ class Presence:
     def _join(
         self, connection: ClientSession, hello: Hello, grant: Grant, now: float, brought: Iterable[LeaseRecord]
     ) -> None:
-        limits, name = self._limits, hello.client
+        limits = self._limits
+        name = hello.client
         older = self._clients.get(name)
-        tokens = (
-            {older.grant.name}
-            if older and older.grant
-            else {lease.record.token for lease in self._pool.leases.of_client(name)}
-        )
+        if older and older.grant:
+            tokens = {older.grant.name}
+        else:
+            tokens = {lease.record.token for lease in self._pool.leases.of_client(name)}
         # While a client is connected or has leases, its name is reserved for its token. Without a token, clients cannot
         # reserve their name. A site's name is always its own.
         if tokens - {grant.name, OPEN} and grant.site is None:
@@ -213,42 +218,9 @@ class Presence:
         Close the connection if the error is fatal, or if the client has reached ``Limits.max_errors``.
         """
         meaning = ERRORS[error.code]
-        connection.errors += meaning.counts
+        if meaning.counts:
+            connection.errors += 1
         message = ErrorMessage(code=error.code, message=error.message[:500], lease=lease, upload=upload)
         self._effects.send(connection, message)
         if meaning.fatal or connection.errors >= self._limits.max_errors:
             self.close(connection, close_reason_after(error.code), now)
-
-
-def why_outdated(hello: Hello) -> str | None:
-    """Return what the user of a client has to do that cannot read the current task spec; None for all other clients.
-
-    Such clients of earlier fedbus versions send the current protocol version, but fail every task, because they need
-    the field ``optimizer``, which current task specs omit. They never send ``speed``, which current clients always do,
-    and they name one of a few engines. A third-party client may omit ``speed`` as well, but names its own engine.
-    """
-    if "speed" in hello.model_fields_set:
-        return None
-    if _BROWSER_ENGINE.fullmatch(hello.engine):
-        return "this page is older than its gateway and cannot do the tasks: reload the page"
-    if hello.engine in _NATIVE_ENGINES:
-        return "this client is older than its gateway and cannot do the tasks: install the gateway's version of fedbus"
-    return None
-
-
-def _why_unable(hello: Hello) -> str | None:
-    """Return what the user of a client has to do that is too old for ``runs.needs_new_clients``; None for all others.
-
-    Pages of earlier versions ignore the settings of methods such as FedProx, and would train without them. Native
-    clients of earlier versions fail every such task.
-    """
-    if hello.methods:
-        return None
-    if hello.engine.startswith("onnxruntime-web"):
-        return "this page is older than its gateway and does not know a run's training method: reload the page"
-    if hello.engine in _ANY_NATIVE:
-        return (
-            "this client is older than its gateway and does not know a run's training method: install the gateway's "
-            "version of fedbus"
-        )
-    return None

@@ -1,6 +1,7 @@
-"""Know which process uses the token of each site. It has the token's *seat* while it is connected to any gateway.
+"""Track which process uses the token of each site, so that the gateway can refuse a second one.
 
-A process names itself with a random ID. Sites of revision 1 have none, so theirs is empty.
+A process has the token's *seat* while it is connected to any gateway. It names itself with a random ID. Sites of
+earlier versions send none, so their ID is empty.
 """
 
 from __future__ import annotations
@@ -8,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from fedbus.agents.core.client_protocol.access import AccessRefusedError, Grant
-from fedbus.agents.core.client_protocol.connections import ClientRegistry
+from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, TakenSeat
 
 KEPT_S = 3 * SITES_EVERY_S
@@ -51,12 +52,12 @@ class Seats:
     def report(self, now: float) -> tuple[TakenSeat, ...]:
         """Return the seats of this gateway's connections, for the other gateways."""
         return tuple(
-            TakenSeat(token=each.grant.token, process=each.process, silent_s=now - each.last_frame_at)
-            for _, each in self._clients
-            if each.grant and each.site
+            TakenSeat(token=session.grant.token, process=session.process, silent_s=now - session.last_frame_at)
+            for _, session in self._clients
+            if session.grant and session.site
         )
 
     def hear(self, seats: Iterable[TakenSeat], now: float) -> None:
-        """Take the report of a gateway."""
+        """Keep the seats that a gateway has listed in its ``report``."""
         for seat in seats:
             self.keep(seat.token, Holder(seat.process, now - seat.silent_s), now)

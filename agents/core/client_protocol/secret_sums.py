@@ -1,4 +1,8 @@
-"""Tell which objects contain class sums. The sum of a single example is its embedding, which can reveal it."""
+"""Track which stored objects contain class sums, so that the gateway can keep them from other clients.
+
+*Class sums* are the summed embeddings of a user's examples for each class. The sum of a single example is its
+embedding, which can reveal it.
+"""
 
 from __future__ import annotations
 

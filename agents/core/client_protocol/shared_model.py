@@ -1,4 +1,7 @@
-"""Describe a run's model and its open round to pages."""
+"""Describe a run's model to the pages that predict with it.
+
+The answer also says how many *places* the open round has left. A place is a task that any visitor may take.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,8 @@ class ModelInUse:
 
     def described(self, *, is_open: bool) -> SharedModel:
         """Return the answer for a page."""
-        config, choice = self._started.config, self._choice
+        config = self._started.config
+        choice = self._choice
         model = choice.models[choice.round]
         places = Places(
             round=choice.planned, count=config.users, taken=len(self._visitors), max_examples=config.images_per_user

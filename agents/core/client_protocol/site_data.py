@@ -1,4 +1,4 @@
-"""Tell which events and objects contain data of a single site."""
+"""Track which events and objects contain data of a single site, so that the audit trail can record who reads them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decide when another client may do a task, and when the gateway abandons a task that no client can do.
+"""Decide when another client may do a task, although a first one still has its lease.
 
 If a task takes long, its lease becomes *shareable*: a second client may do the task as well, as a *backup*. At first
 only an *idle* client may, which waits while no task without a client exists. After the task's timeout, or when its
@@ -7,34 +7,19 @@ client has been disconnected for some seconds, the lease is *overdue*, and any w
 These deadlines follow from the run's task durations, the round's deadline and earlier timeouts of the task. Progress of
 the client postpones them, up to a limit. So a long task that advances is not repeated. A client still cannot keep a
 task forever by reporting progress.
-
-A client *declines* a task if it reports that it cannot do it (``task.failed``), or if its update is rejected as
-invalid. The broker then delivers the task again after a delay, unless the gateway abandons the task.
 """
 
 from __future__ import annotations
 
 from collections import Counter, OrderedDict, deque
-from collections.abc import Iterator, Set
-from dataclasses import dataclass, field
+from collections.abc import Iterator
 from math import inf
 from statistics import median
 
+from fedbus.agents.core.client_protocol.declined_tasks import DeclinedTasks
 from fedbus.agents.core.client_protocol.leases import RETURN_S, Lease, LeaseTable, TaskKey
 from fedbus.agents.core.client_protocol.runs import Runs
 
-MIN_DECLINES = 5
-"""Number of times that a task must be declined before it may be abandoned. Fewer can be due to the clients' devices."""
-MAX_NAMES = 1_000
-"""Client names remembered per task, which bounds the memory that a client with many names can take."""
-MIN_OPEN_S = 30.0
-"""Seconds from the first time that a task is declined until it may be abandoned. A client that can do it may join late
-or pause."""
-OTHERS_DELAY_S = 0.5
-"""Seconds until a declined task is delivered again while other clients can probably do it."""
-FIRST_DELAY_S, MAX_DELAY_S = 1.0, 8.0
-"""First and longest delay in seconds until a declined task is delivered again, if all clients that can probably do it
-have declined it. The delay doubles each time."""
 DURATIONS_WINDOW = 100
 """Number of latest durations per run that count, so that the timeouts follow a run whose tasks become slower or
 faster."""
@@ -62,62 +47,6 @@ MIN_BACKUP_S = 1.0
 MAX_DOUBLINGS = 20
 """Maximum number of times that a timeout doubles, so that it stays finite. It reaches the round's deadline long
 before."""
-
-
-@dataclass
-class _DeclinedTask:
-    first_at: float
-    clients: set[str] = field(default_factory=set)
-    times: int = 0
-    enough_at: float = inf
-
-
-class DeclinedTasks:
-    """Decides when to abandon a task.
-
-    Three conditions must hold: the task was declined ``MIN_DECLINES`` times, ``MIN_OPEN_S`` seconds have passed since
-    the first time, and every client that can probably do the task has declined it. So a client that declines
-    everything, even under many names, does not prevent other clients from doing a task."""
-
-    def __init__(self) -> None:
-        self._tasks: dict[TaskKey, _DeclinedTask] = {}
-
-    def by(self, key: TaskKey, client: str) -> bool:
-        """Return whether this client has declined the task."""
-        return key in self._tasks and client in self._tasks[key].clients
-
-    def enough_for_s(self, key: TaskKey, now: float) -> float:
-        """Return the seconds since the task was declined ``MIN_DECLINES`` times; negative infinity before that."""
-        return now - self._tasks[key].enough_at if key in self._tasks else -inf
-
-    def decline(self, key: TaskKey, client: str, able: Set[str], now: float) -> float | None:
-        """Record that a client declined the task.
-
-        Return the seconds until the task is delivered again, or None if it is to be abandoned.
-
-        Args:
-            able: the clients that can probably do the task, as returned by ``TaskScheduler.able``.
-        """
-        task = self._tasks.setdefault(key, _DeclinedTask(now))
-        if len(task.clients) < MAX_NAMES:
-            task.clients.add(client)
-        task.times += 1
-        if task.times == MIN_DECLINES:
-            task.enough_at = now
-        if able - task.clients - {client}:
-            return OTHERS_DELAY_S
-        if task.times < MIN_DECLINES:
-            return min(MAX_DELAY_S, FIRST_DELAY_S * 2.0 ** (task.times - 1))
-        left_s = task.first_at + MIN_OPEN_S - now
-        return min(MAX_DELAY_S, left_s) if left_s > 0 else None
-
-    def client_count(self, key: TaskKey) -> int:
-        """Return how many clients have declined the task."""
-        return len(self._tasks[key].clients) if key in self._tasks else 0
-
-    def forget(self, key: TaskKey) -> None:
-        """Forget a task that is over."""
-        self._tasks.pop(key, None)
 
 
 class TaskDeadlines:
@@ -163,7 +92,8 @@ class TaskDeadlines:
 
     def usual_timeout_s(self, key: TaskKey) -> float:
         """Return the seconds of a task's first timeout, which applies until a client has exceeded it."""
-        deadline_s, learned_s = self._runs.deadline_s(key), self._learned_timeout_s(key)
+        deadline_s = self._runs.deadline_s(key)
+        learned_s = self._learned_timeout_s(key)
         if learned_s is None:
             return deadline_s / FIRST_SHARE
         # A second client needs time before the round's deadline, too.
@@ -171,7 +101,8 @@ class TaskDeadlines:
 
     def _learned_timeout_s(self, key: TaskKey) -> float | None:
         """Return the timeout that follows from the run's durations alone, or None if there are too few."""
-        durations = sorted(self._durations.get(key[0], ()))
+        run, _, _ = key
+        durations = sorted(self._durations.get(run, ()))
         if len(durations) < MIN_DURATIONS:
             return None
         return TIMEOUT_FACTOR * durations[int(QUANTILE * (len(durations) - 1))]
@@ -181,7 +112,8 @@ class TaskDeadlines:
 
         They can be longer than the task's timeout: to open a large model, or to predict many examples, takes minutes.
         """
-        deadline_s, learned_s = self._runs.deadline_s(key), self._learned_timeout_s(key)
+        deadline_s = self._runs.deadline_s(key)
+        learned_s = self._learned_timeout_s(key)
         return deadline_s if learned_s is None else min(max(learned_s, MIN_TIMEOUT_S), deadline_s)
 
     def longest_s(self, key: TaskKey) -> float:
@@ -190,9 +122,10 @@ class TaskDeadlines:
         return max(share * PROGRESS_FACTOR * self._runs.deadline_s(key), self._learned_timeout_s(key) or 0.0)
 
     def timeout_s(self, key: TaskKey) -> float:
-        """Return the task's timeout in seconds. It doubles each time it is exceeded, unless a client declined the
-        task. That of a site has none, because no other client can do it."""
-        if key[0] in self._runs.attendance:
+        """Return the task's timeout in seconds. It doubles each time it is exceeded, unless a client has declined."""
+        run, _, _ = key
+        if run in self._runs.attendance:
+            # The task is that of a site, and no other client can do it.
             return inf
         if self._declined.client_count(key):
             # Clients that cannot do the task return it immediately, so a longer timeout would help none of them.
@@ -206,7 +139,8 @@ class TaskDeadlines:
         For a slow device, they are halved ``halvings`` times, but not below ``MIN_BACKUP_S``. They never exceed the
         task's first timeout, unless the task ``advances``: its client makes progress with it.
         """
-        durations = self._durations.get(key[0])
+        run, _, _ = key
+        durations = self._durations.get(run)
         first_s = self._runs.deadline_s(key) if advances else FIRST_BACKUP_S
         usual_s = BACKUP_FACTOR * median(durations) if durations else first_s
         wait_s = max(MIN_BACKUP_S, usual_s / 2.0**halvings)
@@ -237,7 +171,8 @@ class TaskDeadlines:
 
     def disconnect(self, lease: Lease, now: float) -> None:
         """Set the deadlines for the return of a disconnected client."""
-        lease.expires_at, lease.away_at = now + self._lease_s, now + RETURN_S
+        lease.expires_at = now + self._lease_s
+        lease.away_at = now + RETURN_S
         self._schedule(lease)
 
     def reconnect(self, lease: Lease, now: float) -> None:
@@ -277,7 +212,11 @@ class TaskDeadlines:
 
     def expired(self, now: float) -> list[Lease]:
         """Return the leases whose clients did not reconnect in time. The caller has to end them."""
-        return [lease for lease in self._open() if lease.expires_at is not None and lease.expires_at <= now]
+        expired = []
+        for lease in self._open():
+            if lease.expires_at is not None and lease.expires_at <= now:
+                expired.append(lease)
+        return expired
 
     def reschedule(self) -> None:
         """Compute ``next_at`` again, after all deadlines that passed have been handled."""

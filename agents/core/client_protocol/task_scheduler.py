@@ -1,4 +1,4 @@
-"""The queue of clients that wait for tasks, and the rules for which client gets which task.
+"""Choose which of the waiting clients gets a task.
 
 Any client with free capacity may get an *open* task, which has no lease, or an *overdue* one, whose clients all
 exceeded its timeout or have been disconnected for some seconds. If a task merely takes a while, an *idle* client may
@@ -17,32 +17,22 @@ from __future__ import annotations
 
 import heapq
 import itertools
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from math import floor, inf, log2
-from statistics import median
+from math import inf
 
-from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession
+from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
+from fedbus.agents.core.client_protocol.connections import ClientSession
+from fedbus.agents.core.client_protocol.declined_tasks import DeclinedTasks
 from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS, Lease, LeaseTable, TaskKey, key_of
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, ProtocolError
 from fedbus.agents.core.client_protocol.places import PlaceRules
+from fedbus.agents.core.client_protocol.reputation import Reputation, Speeds
 from fedbus.agents.core.client_protocol.runs import Runs
-from fedbus.agents.core.client_protocol.task_deadlines import DeclinedTasks
 from fedbus.agents.core.schemas.events import TaskAssigned
 
-MAX_REPUTATIONS = 4096
-"""Maximum number of clients, and of tokens, whose faults are remembered. The entry with the oldest change is forgotten
-first."""
-FIRST_SLOTS = 8
-"""Maximum number of tasks for a client that is not proven. If it does nothing, only these tasks wait for it."""
-FAULTS_PER_HALVING = 4
-"""Faults that halve a token's capacity. One fault halves a client's, but a token's faults come from many clients."""
-SPEEDS_WINDOW = 100
-"""Number of latest accepted updates that count. The median speed of their clients is the usual speed."""
-MAX_HALVINGS = 2
-"""Maximum result of ``Speeds.halvings``. So all devices of at most a quarter of the usual speed are treated alike."""
 IDLE_S = 0.25
 """Seconds that a client waits until it is idle. The gateway usually needs less to fetch an open task, so that clients
 rarely back up a task while open ones arrive."""
@@ -55,102 +45,6 @@ Rank = tuple[bool, int, int, int]
 Its elements: whether the client is not proven, its number of faults (such as timeouts), its number of leases, and the
 slowness of its device.
 """
-
-
-class Reputation:
-    """Counts faults by client and by token, because a client can choose a new name at any time.
-
-    A fault is a task that the client could not do, an exceeded timeout or an invalid update. Each accepted update
-    removes one.
-
-    Args:
-        max_token_tasks: capacity of a token without faults.
-    """
-
-    def __init__(self, max_token_tasks: int) -> None:
-        self._max_token_tasks = max_token_tasks
-        self._clients: OrderedDict[str, int] = OrderedDict()
-        self._tokens: OrderedDict[str, int] = OrderedDict()
-        self._accepted_at: OrderedDict[str, float] = OrderedDict()
-
-    def record_fault(self, client: str, token: str) -> None:
-        """Count a fault of the client and of its token."""
-        _change(self._clients, client, 1)
-        _change(self._tokens, token, 1)
-
-    def record_timeout(self, client: str, token: str) -> None:
-        """Count a fault, and treat the client as unproven until another of its updates is accepted."""
-        self.record_fault(client, token)
-        self._accepted_at.pop(client, None)
-
-    def credit(self, client: str, token: str, done_at: float) -> None:
-        """Remove a fault for an accepted update. ``done_at`` is the time at which its upload was complete."""
-        self._accepted_at.pop(client, None)
-        self._accepted_at[client] = done_at
-        while len(self._accepted_at) > MAX_REPUTATIONS:
-            self._accepted_at.popitem(last=False)
-        _change(self._clients, client, -1)
-        _change(self._tokens, token, -1)
-
-    def last_accepted_at(self, client: str) -> float:
-        """Return when the client's latest accepted update was uploaded; negative infinity for an unproven client."""
-        return self._accepted_at.get(client, -inf)
-
-    def faults(self, client: str, token: str) -> int:
-        """Return the sum of the client's and the token's faults."""
-        return self._clients.get(client, 0) + self._tokens.get(token, 0)
-
-    def client_capacity(self, client: str) -> int:
-        """Return how many tasks the client may have at the same time.
-
-        That is ``MAX_SLOTS``, the limit for any client, or ``FIRST_SLOTS`` for an unproven client. Each of its faults
-        halves the result, down to one.
-        """
-        return max(1, (MAX_SLOTS if client in self._accepted_at else FIRST_SLOTS) >> self._clients.get(client, 0))
-
-    def token_capacity(self, token: str) -> int:
-        """Return how many tasks the token's clients may have together.
-
-        That is ``max_token_tasks``, halved for every ``FAULTS_PER_HALVING`` faults. Faults do not reduce it below
-        ``FIRST_SLOTS``.
-        """
-        halvings = self._tokens.get(token, 0) // FAULTS_PER_HALVING
-        return max(min(FIRST_SLOTS, self._max_token_tasks), self._max_token_tasks >> halvings)
-
-
-def _change(faults: OrderedDict[str, int], name: str, by: int) -> None:
-    count = faults.pop(name, 0) + by
-    if count > 0:
-        faults[name] = count
-    while len(faults) > MAX_REPUTATIONS:
-        faults.popitem(last=False)
-
-
-class Speeds:
-    """Recognises slow devices by comparing the speeds that clients report, in GFLOP/s, with the usual speed.
-
-    A false report gains little. Speeds above the usual one are treated like the usual one, and only the speeds of
-    clients with accepted updates determine the usual one.
-    """
-
-    def __init__(self) -> None:
-        self._latest: deque[float] = deque(maxlen=SPEEDS_WINDOW)
-        self._usual: float | None = None
-
-    def learn(self, speed: float | None) -> None:
-        """Record the speed of a client whose update was accepted, if it reports one."""
-        if speed is not None:
-            self._latest.append(speed)
-            self._usual = median(self._latest)
-
-    def halvings(self, speed: float | None) -> int:
-        """Return how often the usual speed can be halved without falling below this one, from 0 to ``MAX_HALVINGS``.
-
-        The result is 0 while either speed is unknown.
-        """
-        if speed is None or self._usual is None or speed >= self._usual:
-            return 0
-        return min(MAX_HALVINGS, floor(log2(self._usual / speed)))
 
 
 @dataclass(frozen=True)
@@ -280,7 +174,8 @@ class TaskScheduler:
 
     def fetch_count(self) -> int:
         """Return how many tasks the waiting clients may get now. After ``MAX_FETCH``, no further client is counted."""
-        count, free_of_token = 0, dict[str, int]()
+        count = 0
+        free_of_token = dict[str, int]()
         for client, places in self._places.items():
             connection = self._clients.get(client)
             if not connection or self._runs.has_nothing_for(connection):
@@ -330,13 +225,20 @@ class TaskScheduler:
         The numbers of leases of the client and of its token are limited. A client gets no task while one of its leases
         is overdue. A client that is not proven gets none while an idle client may back up one of its tasks.
         """
-        connection, held = self._clients.get(client), self._leases.of_client(client)
-        return (
-            connection is not None
-            and len(held) < self._reputation.client_capacity(client)
-            and not any(lease.overdue or (lease.shareable and not self._is_proven(client)) for lease in held)
-            and self._leases.count_of_token(connection.token) < self._reputation.token_capacity(connection.token)
-        )
+        connection = self._clients.get(client)
+        held = self._leases.of_client(client)
+        if connection is None or len(held) >= self._reputation.client_capacity(client):
+            return False
+        for lease in held:
+            if lease.overdue:
+                return False
+            if lease.shareable and not self._is_proven(client):
+                return False
+        return self._leases.count_of_token(connection.token) < self._reputation.token_capacity(connection.token)
+
+    def _is_site(self, client: str) -> bool:
+        connection = self._clients.get(client)
+        return connection is not None and bool(connection.site)
 
     def _takes(self, client: str, run: str) -> bool:
         connection = self._clients.get(client)
@@ -360,15 +262,20 @@ class TaskScheduler:
         return Eligibility.PROVEN if self._replaceable(holders) is not None else Eligibility.NONE
 
     def _takes_task(self, client: str, task: TaskAssigned) -> bool:
-        if (connection := self._clients.get(client)) is None or not self._takes(client, task.run):
+        connection = self._clients.get(client)
+        if connection is None or not self._takes(client, task.run):
             return False
         if connection.is_visitor:
             return task.holder in (None, connection.token) and self.place_rules.allows(connection, task.run, task.round)
-        return task.holder == connection.token if task.holder else connection.site is None and task.shard is not None
+        if task.holder:
+            return task.holder == connection.token
+        # Any client but a site can train examples that the server stores.
+        return connection.site is None and task.shard is not None
 
     def may_join(self, task: TaskAssigned, client: str, required: Eligibility) -> bool:
         """Return False if the client has the task, does not take it, or would back up a task that it declined."""
-        holders = self._leases.holders(key := key_of(task))
+        key = key_of(task)
+        holders = self._leases.holders(key)
         if not self._takes_task(client, task) or any(lease.record.client == client for lease in holders):
             return False
         return required is Eligibility.ANY or not self._declined.by(key, client)
@@ -376,7 +283,7 @@ class TaskScheduler:
     def ranked_queue(self, run: str) -> RankedQueue:
         """Rank the waiting clients for a run's open tasks in one fetch."""
         # A site gets only the tasks that name it.
-        others = (client for client in self._places if not ((it := self._clients.get(client)) and it.site))
+        others = (client for client in self._places if not self._is_site(client))
         ranks = {client: self._rank(client) for client in others if self._takes(client, run)}
         waiting = ((client, rank, self._places[client]) for client, rank in ranks.items() if rank is not None)
         return RankedQueue(run, waiting)
@@ -398,10 +305,14 @@ class TaskScheduler:
         Args:
             queue: the result of ``ranked_queue`` for this run and fetch.
         """
-        holders = self._leases.holders(key := key_of(task))
+        key = key_of(task)
+        holders = self._leases.holders(key)
         is_for_some = holders or self._declined.client_count(key) or task.holder or task.shard is None
         client = self._choose_for(task, holders) if is_for_some else queue.next(self._rank)
-        if client is None or (connection := self._clients.get(client)) is None:
+        if client is None:
+            return None
+        connection = self._clients.get(client)
+        if connection is None:
             return None
         places = self._places[client]
         del self._queue[places.popleft()]
@@ -411,30 +322,36 @@ class TaskScheduler:
 
     def _choose_for(self, task: TaskAssigned, holders: Sequence[Lease]) -> str | None:
         """Return the best client for a task that other clients have, that some have declined, or that names a token."""
-        best: tuple[tuple[int, ...], str] | None = None
-        required = self.required(key := key_of(task))
+        best_client = None
+        best_rank: tuple[int, ...] | None = None
+        key = key_of(task)
+        required = self.required(key)
         for client, eligibility in dict.fromkeys(self.waiting()):
             if eligibility < required or not self.may_join(task, client, required):
                 continue
-            connection, usual = self._clients.get(client), self._rank(client)
+            connection = self._clients.get(client)
+            usual = self._rank(client)
             if connection is None or usual is None:
                 continue
             shares_token = any(lease.record.token == connection.token for lease in holders)
+            is_unproven, faults, leases, slowness = usual
             # A proven visitor must not take the place of a new one.
-            merits = () if connection.is_visitor else (usual[0], shares_token, *usual[1:])
-            rank = (self._declined.by(key, client), *merits)
-            if best is None or rank < best[0]:
-                best = rank, client
+            drawbacks = () if connection.is_visitor else (is_unproven, shares_token, faults, leases, slowness)
+            rank = (self._declined.by(key, client), *drawbacks)
+            if best_rank is None or rank < best_rank:
+                best_rank = rank
+                best_client = client
             if not any(rank):
+                # No later client can be better than one without any drawback.
                 break
-        return None if best is None else best[1]
+        return best_client
 
     def able(self, task: TaskAssigned, timeout_s: float, now: float) -> set[str]:
         """Return the clients that can probably do the task: they work on tasks in time, or wait and may get one.
 
         The gateway abandons a task only after all these clients have declined it. Clients that take tasks and do
         nothing must not keep it open forever. So ``timeout_s`` seconds after the task was declined for
-        the fifth time (``task_deadlines.MIN_DECLINES``), only clients with an accepted update in the last ``timeout_s``
+        the fifth time (``declined_tasks.MIN_DECLINES``), only clients with an accepted update in the last ``timeout_s``
         seconds count.
         """
         only_active = self._declined.enough_for_s(key_of(task), now) >= timeout_s
@@ -455,4 +372,7 @@ class TaskScheduler:
 
     def _replaceable(self, holders: Sequence[Lease]) -> Lease | None:
         """Return the oldest lease that is overdue or whose client is not proven."""
-        return next((lease for lease in holders if lease.overdue or not self._is_proven(lease.record.client)), None)
+        for lease in holders:
+            if lease.overdue or not self._is_proven(lease.record.client):
+                return lease
+        return None

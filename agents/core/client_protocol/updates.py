@@ -1,4 +1,4 @@
-"""The path of an update from its first frame to the gateway's answer, which ends its lease.
+"""Follow an update from its first frame to the gateway's answer, which ends the client's lease of the task.
 
 1. ``begin`` finds the lease and checks the size. It may wait until the gateway has read the round's plan.
 2. If the first frame does not contain the bytes, ``Uploads`` receives them in chunks, and ``complete`` follows.
@@ -15,7 +15,9 @@ from __future__ import annotations
 import logging
 from collections import deque
 
-from fedbus.agents.core.client_protocol.connections import ClientRegistry, ClientSession, Upload
+from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
+from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
+from fedbus.agents.core.client_protocol.declined_tasks import MAX_DELAY_S
 from fedbus.agents.core.client_protocol.effects import AwaitSequence, CommitUpdate, Effects, PublishRejection, Result
 from fedbus.agents.core.client_protocol.error_codes import REJECTIONS, SHUT_OUT
 from fedbus.agents.core.client_protocol.leases import Lease
@@ -32,7 +34,6 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.presence import Presence
 from fedbus.agents.core.client_protocol.runs import Runs
-from fedbus.agents.core.client_protocol.task_deadlines import MAX_DELAY_S
 from fedbus.agents.core.client_protocol.upload_rules import Progression
 from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.rounds.update_checks import Expected, UpdateRefusedError, check_size
@@ -100,7 +101,8 @@ class Updates:
         if lease.committing:
             # The client has reconnected while its update is being committed. It gets the answer soon.
             return
-        if data is None and (same := connection.uploads.get(message.upload)) is not None and not same.void:
+        same_number = connection.uploads.get(message.upload)
+        if data is None and same_number is not None and not same_number.void:
             raise ProtocolError("upload_number", "an upload with this number is in progress")
         self._uploads.drop_all(connection, lease)
         if lease.record.sequence > self._runs.sequence:
@@ -143,7 +145,8 @@ class Updates:
 
     def _commit(self, upload: Upload, message: UploadCommit | WholeUpdate, now: float) -> None:
         """Commit a complete update, within the limit for threads or for memory."""
-        upload.lease.committing, upload.lease.done_at = True, now
+        upload.lease.committing = True
+        upload.lease.done_at = now
         if upload.data is None:
             self._waiting.append((upload, message))
             self._start_waiting()
@@ -154,7 +157,9 @@ class Updates:
 
     def _start_waiting(self) -> None:
         while self._waiting and self._files_in_commit < MAX_PARALLEL_COMMITS:
-            self._files_in_commit += self._start(*self._waiting.popleft())
+            upload, message = self._waiting.popleft()
+            if self._start(upload, message):
+                self._files_in_commit += 1
 
     def _start(self, upload: Upload, message: UploadCommit | WholeUpdate) -> bool:
         """Return False if the update is rejected immediately: its task is over, or its round has no known plan."""
@@ -208,7 +213,8 @@ class Updates:
         Raises:
             ProtocolError: ``unknown_lease``.
         """
-        client, reason = connection.client, message.reason
+        client = connection.client
+        reason = message.reason
         lease = self._pool.lease_of(client, message.lease)
         if not message.refuses_run:
             log.warning("client %s cannot do the task: %s", client, reason, extra=lease.about)
@@ -224,7 +230,7 @@ class Updates:
         self._pool.reputation.record_fault(lease.record.client, lease.record.token)
         declined = self._pool.declined
         delay_s = declined.decline(lease.key, lease.record.client, self._pool.able(lease.record.task, now), now)
-        if delay_s is None and self._runs.visitor_round(*lease.key[:2]):
+        if delay_s is None and self._runs.visitor_round(lease.record.task.run, lease.record.task.round):
             # The next visitor may be able to fill the place.
             delay_s = MAX_DELAY_S
         if delay_s is None:
@@ -242,9 +248,11 @@ class Updates:
         event, unless the run is over, the lease has such an event, or the task has the maximum number of them.
         """
         ended = self._pool.leases.outcome(message.lease, connection.client)
-        if ended is None or ended[0] == "returned":
+        if ended is None:
             return False
         outcome, record = ended
+        if outcome == "returned":
+            return False
         if outcome == "accepted":
             self._effects.send(connection, UploadAccepted(lease=message.lease, upload=message.upload))
         else:
@@ -274,12 +282,14 @@ class Updates:
         )
         log.info("update rejected: %s, %s", error.code, error.message, extra=lease.about)
         written = error.code == "refused" or self._runs.may_reject(lease.key, event.attempt)
-        self.unrecorded += not written
+        if not written:
+            self.unrecorded += 1
         self._effects.add(PublishRejection(event, lease, asker, written=written))
 
     def finish_rejection(self, effect: PublishRejection, now: float, *, published: bool) -> None:
         """Process the result of a ``PublishRejection``. ``published`` is False if the event could not be stored."""
-        event, lease = effect.event, effect.lease
+        event = effect.event
+        lease = effect.lease
         message = UploadRejected(lease=lease.id, upload=lease.upload, code=event.code, reason=event.reason)
         if not published:
             self._runs.undo_rejection(lease.key, event.attempt)
@@ -307,7 +317,8 @@ class Updates:
         """
         if not self._runs.is_done_by_others(lease.key, lease.record.client):
             return
-        client, token = lease.record.client, lease.record.token
+        client = lease.record.client
+        token = lease.record.token
         if self._clients.count_rejection(client, token, lease.address, now):
             connection = self._clients.get(client)
             if connection is not None:

@@ -76,7 +76,8 @@ def validate_upload(
     rules.check_metrics(metrics, expected)
     if not has_state:
         return CheckedUpload(view, rules.check_values(view, len(view), expected))
-    update, state = view[: expected.update_size], view[expected.update_size :]
+    update = view[: expected.update_size]
+    state = view[expected.update_size :]
     norm = rules.check_values(update, len(update), expected)
     check_state(state, expected)
     return CheckedUpload(update, norm, state)

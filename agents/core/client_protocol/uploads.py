@@ -83,12 +83,14 @@ class Uploads:
         Raises:
             ProtocolError: ``spool`` when that failed. After a chunk, the client can send it again.
         """
-        upload, is_chunk = step.upload, isinstance(step, WriteChunk)
+        upload = step.upload
+        is_chunk = isinstance(step, WriteChunk)
         upload.at_work = upload.connection.busy = False
         if upload.void:
             self._close(upload)
         if isinstance(result, int):
-            self.received_bytes += result - upload.progress.offset if is_chunk else 0
+            if is_chunk:
+                self.received_bytes += result - upload.progress.offset
             upload.progress.offset = result
         elif is_chunk or not upload.void:
             if not is_chunk:

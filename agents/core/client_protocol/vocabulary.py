@@ -112,15 +112,17 @@ class Vocabulary:
         """Return the readable messages of a WebSocket's text frame. Raise ValueError if it is not JSON."""
         parsed = json.loads(frame)
         messages = parsed if isinstance(parsed, list) else [parsed]
-        reduced = [self.reduce(str(each.get("type")), each) for each in messages if isinstance(each, dict)]
-        readable = [each for each in reduced if each is not None]
+        reduced = [self.reduce(str(message.get("type")), message) for message in messages if isinstance(message, dict)]
+        readable = [message for message in reduced if message is not None]
         if not readable:
             return None
         return _as_json(readable if isinstance(parsed, list) else readable[0])
 
     def _reduce(self, value: Any, schema: Schema) -> Any:
+        """Return the part of a value that fits the schema. Raise ``_Unreadable`` if there is none."""
         if "$ref" in schema:
-            return self._reduce(value, self.document["$defs"][schema["$ref"].rpartition("/")[2]])
+            name = schema["$ref"].rpartition("/")[2]
+            return self._reduce(value, self.document["$defs"][name])
         if "anyOf" in schema:
             return self._reduce_union(value, schema["anyOf"])
         if "type" in schema and type(value) not in _TYPES[schema["type"]]:
@@ -132,7 +134,7 @@ class Vocabulary:
         if not all(_LIMITS[keyword](value, limit) for keyword, limit in schema.items() if keyword in _LIMITS):
             raise _Unreadable
         if isinstance(value, list) and "prefixItems" in schema:
-            return [self._reduce(item, each) for item, each in zip(value, schema["prefixItems"], strict=True)]
+            return [self._reduce(item, part) for item, part in zip(value, schema["prefixItems"], strict=True)]
         if isinstance(value, list):
             return [self._reduce(item, schema.get("items", {})) for item in value]
         return value

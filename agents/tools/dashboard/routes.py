@@ -12,7 +12,7 @@ from functools import partial
 
 from starlette.routing import BaseRoute, Route, request_response
 
-from fedbus.agents.core.client_protocol.access import Required
+from fedbus.agents.core.client_protocol.grants import Required
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.access import aborted_with_token
 from fedbus.agents.gateway.core_driver import CoreDriver

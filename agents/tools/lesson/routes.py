@@ -19,7 +19,8 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, PlainTextResponse, RedirectResponse, Response
 from starlette.routing import BaseRoute, Mount, Route, request_response
 
-from fedbus.agents.core.client_protocol.access import AccessRefusedError, Failures, Required
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Required
+from fedbus.agents.core.client_protocol.rate_limits import Failures
 from fedbus.agents.gateway.access import GRANT, address_of, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.request_body import Handler, read_body, read_bytes, reporting_errors

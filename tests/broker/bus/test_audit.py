@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.client_protocol.access import Grant
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.schemas.events import ROLES, UserEvaluated
 from fedbus.agents.gateway.access_log import AccessLog

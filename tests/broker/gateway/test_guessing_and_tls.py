@@ -13,7 +13,7 @@ import pytest
 
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
-from fedbus.agents.core.client_protocol.access import BURST_S
+from fedbus.agents.core.client_protocol.rate_limits import BURST_S
 from fedbus.agents.gateway.access import LOOKUPS_PER_S
 from fedbus.agents.gateway.service import TlsFilesError, running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings

@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 from websockets.asyncio.client import connect
 
-from fedbus.agents.core.client_protocol.access import BURST_S
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
     MAX_CHUNK_BYTES,
@@ -23,6 +22,7 @@ from fedbus.agents.core.client_protocol.messages import (
     Ping,
     encode_chunk,
 )
+from fedbus.agents.core.client_protocol.rate_limits import BURST_S
 from fedbus.agents.gateway.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS, MAX_UNREAD_BYTES
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import TokenLimits, new_token

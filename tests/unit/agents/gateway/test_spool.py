@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.client_protocol.access import TokenBucket
 from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
 from fedbus.agents.core.client_protocol.leases import Lease
+from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
 from fedbus.agents.core.client_protocol.upload_rules import Progression
 from fedbus.agents.gateway.spool import Spool
 from tests.unit.agents.core.client_protocol.test_leases import record

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable
 import httpx
 import pytest
 
-from fedbus.agents.core.client_protocol.access import AccessRefusedError
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.client_protocol.messages import Ping
 from fedbus.agents.core.schemas.events import RunFinished, UpdateRejected, UserJoined
 from fedbus.agents.gateway.access import refusal

@@ -9,9 +9,9 @@ from typing import TypeVar
 import pytest
 
 from fedbus.agents.core.client_protocol import effects
-from fedbus.agents.core.client_protocol.access import Grant
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import Assignment, Hello, Ready, UploadBegin, UploadCommit

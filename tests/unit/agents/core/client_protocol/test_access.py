@@ -9,17 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedbus.agents.core.client_protocol import access
-from fedbus.agents.core.client_protocol.access import (
-    BURST_S,
-    JOIN,
-    OPEN,
-    ROLES,
-    AccessRefusedError,
-    AccessTable,
-    Failures,
-    Grant,
-    TokenBucket,
-)
+from fedbus.agents.core.client_protocol.access import AccessTable
+from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, ROLES, AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.rate_limits import BURST_S, Failures, TokenBucket
 from fedbus.bus.schemas.tokens import COMMAND_NOTE, Role, TokenLimits, TokenRecord, digest_of, id_of, new_token
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

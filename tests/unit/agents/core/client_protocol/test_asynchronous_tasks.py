@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.client_protocol.runs import Ended, Runs
+from fedbus.agents.core.client_protocol.open_run import Ended
+from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.events import RoundClosed
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.bus.schemas.payload import Payload

@@ -6,6 +6,7 @@ import pytest
 
 from fedbus.agents.core.client_protocol import effects, task_deadlines
 from fedbus.agents.core.client_protocol.connections import ClientSession
+from fedbus.agents.core.client_protocol.declined_tasks import MIN_DECLINES
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
@@ -18,7 +19,6 @@ from fedbus.agents.core.client_protocol.messages import (
     encode_chunk,
 )
 from fedbus.agents.core.client_protocol.runs import MAX_REJECTIONS
-from fedbus.agents.core.client_protocol.task_deadlines import MIN_DECLINES
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
 from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, TaskAssigned
 from tests.builders import ANY_REF, RUN

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import Assignment, ErrorMessage, Hello, Ready, parse_client_message
-from fedbus.agents.core.client_protocol.presence import why_outdated
+from fedbus.agents.core.client_protocol.outdated_clients import why_outdated
 from fedbus.agents.core.client_protocol.runs import needs_new_clients
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from math import inf
 
-from fedbus.agents.core.client_protocol.messages import MAX_SLOTS
-from fedbus.agents.core.client_protocol.task_deadlines import (
+from fedbus.agents.core.client_protocol.declined_tasks import (
     FIRST_DELAY_S,
     MAX_DELAY_S,
     MIN_DECLINES,
@@ -13,7 +12,8 @@ from fedbus.agents.core.client_protocol.task_deadlines import (
     OTHERS_DELAY_S,
     DeclinedTasks,
 )
-from fedbus.agents.core.client_protocol.task_scheduler import FAULTS_PER_HALVING, FIRST_SLOTS, Reputation
+from fedbus.agents.core.client_protocol.messages import MAX_SLOTS
+from fedbus.agents.core.client_protocol.reputation import FAULTS_PER_HALVING, FIRST_SLOTS, Reputation
 
 KEY = ("run", 1, "u0")
 

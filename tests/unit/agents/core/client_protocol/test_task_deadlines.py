@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from fedbus.agents.core.client_protocol.declined_tasks import DeclinedTasks
 from fedbus.agents.core.client_protocol.leases import RETURN_S, Lease, LeaseTable
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.task_deadlines import (
@@ -14,7 +15,6 @@ from fedbus.agents.core.client_protocol.task_deadlines import (
     MIN_TIMEOUT_S,
     PROGRESS_FACTOR,
     TIMEOUT_FACTOR,
-    DeclinedTasks,
     TaskDeadlines,
 )
 from tests.builders import RUN, Stream, config, planned, run_started

@@ -1,0 +1,144 @@
+"""Follow the events of one open run, to know for which of its tasks the gateway still accepts an update."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+
+from fedbus.agents.core.client_protocol.leases import TaskKey
+from fedbus.agents.core.rounds.answer_round import most_updates_of_visitor
+from fedbus.agents.core.rounds.run_protection import Protection
+from fedbus.agents.core.rounds.submissions import is_attempt_of_stream
+from fedbus.agents.core.schemas.events import (
+    HelperJoined,
+    RoundClosed,
+    RoundFailed,
+    RoundPlanned,
+    UpdateRejected,
+    UpdateSubmitted,
+)
+from fedbus.agents.core.schemas.protection import SignedStatement
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.values import Ref
+
+Ended = TaskKey | tuple[str, int] | tuple[str]
+"""The key of a task, a round or a run that is over. Everything in it is over, too."""
+
+
+@dataclass
+class RoundUpdates:
+    """The updates of one round.
+
+    Attributes:
+        over: why no more updates are accepted, or an empty text if they are.
+        submitted: users whose update was submitted.
+        clients: the clients that submitted them, each with its users.
+        per_visitor: the most places that one visitor may fill.
+        networks, per_address: the visitors of each network who have filled a place at this gateway, and their limit.
+        refused: users whose task was abandoned.
+        rejections: names of the attempts whose rejection was published, by user. Each lease of a task is an attempt.
+    """
+
+    plan: RoundPlanned | None = None
+    over: str = ""
+    submitted: set[str] = field(default_factory=set)
+    clients: dict[str, set[str]] = field(default_factory=dict)
+    per_visitor: int = 0
+    networks: dict[str, set[str]] = field(default_factory=dict)
+    per_address: int = 0
+    refused: set[str] = field(default_factory=set)
+    rejections: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+
+    def end(self, reason: str) -> None:
+        """Accept no more updates, and free the memory that was only needed to check them."""
+        self.over = self.over or reason
+        self.submitted.clear()
+        self.clients.clear()
+        self.networks.clear()
+        self.refused.clear()
+
+
+@dataclass
+class OpenRunState:
+    """A run that has not finished. ``needed`` holds the digests of the objects that its clients download.
+
+    ``planned`` is the number of its latest round with a plan.
+    """
+
+    config: RunConfig
+    protection: Protection
+    classes: int | None
+    has_methods: bool
+    needed: set[str]
+    artifacts: Ref
+    planned: int = 0
+    joined: dict[str, SignedStatement] = field(default_factory=dict)
+    rounds: defaultdict[int, RoundUpdates] = field(default_factory=lambda: defaultdict(RoundUpdates))
+
+    @property
+    def statements(self) -> dict[str, SignedStatement | None] | None:
+        """The statement of each helper that has joined, or None in a plain run."""
+        return {name: self.joined.get(name) for name in self.protection.helpers} or None
+
+    @property
+    def has_open_round(self) -> bool:
+        """Whether the newest planned round still accepts updates."""
+        return self.planned > 0 and not self.rounds[self.planned].over
+
+    def fold(self, data: Payload) -> Ended | None:
+        """Apply the run's next event, and return the key of the tasks that it ends, if any."""
+        match data:
+            case HelperJoined():
+                self.joined.setdefault(data.helper, data.signed)
+            case RoundClosed() | RoundFailed():
+                return self._end_round(data)
+            case UpdateSubmitted():
+                round_ = self.rounds[data.round]
+                round_.submitted.add(data.user)
+                round_.clients.setdefault(data.client, set()).add(data.user)
+                return data.run, data.round, data.user
+            # The aggregator can also reject an update that is already in the stream. The gateway ignores that.
+            case UpdateRejected() if not is_attempt_of_stream(data.attempt):
+                round_ = self.rounds[data.round]
+                round_.rejections[data.user].add(data.attempt)
+                # This code means that the task was abandoned.
+                if data.code == "refused":
+                    round_.refused.add(data.user)
+                    return data.run, data.round, data.user
+            case RoundPlanned():
+                self._open_round(data)
+                return self._end_stale(data)
+        return None
+
+    def _open_round(self, plan: RoundPlanned) -> None:
+        round_ = self.rounds[plan.round]
+        round_.plan = round_.plan or plan
+        if visitors := self.config.visitors:
+            # By default, the visitors of one address stay a minority of the quorum.
+            minority = max(1, (plan.quorum - 1) // 2)
+            round_.per_address = visitors.per_address or minority
+            round_.per_visitor = most_updates_of_visitor(self.config)
+        self.planned = max(self.planned, plan.round)
+        self.needed.update(reference.ref.sha256 for reference in references(plan))
+
+    def _end_round(self, data: RoundClosed | RoundFailed) -> Ended | None:
+        """End the round. In an asynchronous run, its tasks stay open, and all of them end with the last round."""
+        if self.config.asynchronous is None:
+            self.rounds[data.round].end("the round is over")
+            return data.run, data.round
+        if isinstance(data, RoundClosed) and data.round < self.config.rounds:
+            return None
+        for number in {data.round, *self.rounds}:
+            self.rounds[number].end("the last round is over")
+        return (data.run,)
+
+    def _end_stale(self, plan: RoundPlanned) -> Ended | None:
+        """End the tasks of an asynchronous run whose updates are too old from this plan on."""
+        if self.config.asynchronous is None:
+            return None
+        too_old = plan.round - self.config.asynchronous.max_staleness - 1
+        if too_old not in self.rounds:
+            return None
+        self.rounds[too_old].end("the task is too old: the run has newer models")
+        return plan.run, too_old

@@ -1,0 +1,123 @@
+"""Rate clients by what they have done so far: their faults, and the speed of their devices.
+
+``TaskScheduler`` gives a client fewer tasks, and later ones, the worse it is rated. A client is *proven* if it has had
+an accepted update since it last exceeded a timeout.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from math import floor, inf, log2
+from statistics import median
+
+from fedbus.agents.core.client_protocol.messages import MAX_SLOTS
+
+MAX_REPUTATIONS = 4096
+"""Maximum number of clients, and of tokens, whose faults are remembered. The entry with the oldest change is forgotten
+first."""
+FIRST_SLOTS = 8
+"""Maximum number of tasks for a client that is not proven. If it does nothing, only these tasks wait for it."""
+FAULTS_PER_HALVING = 4
+"""Faults that halve a token's capacity. One fault halves a client's, but a token's faults come from many clients."""
+SPEEDS_WINDOW = 100
+"""Number of latest accepted updates that count. The median speed of their clients is the usual speed."""
+MAX_HALVINGS = 2
+"""Maximum result of ``Speeds.halvings``. So all devices of at most a quarter of the usual speed are treated alike."""
+
+
+class Reputation:
+    """Counts faults by client and by token, because a client can choose a new name at any time.
+
+    A fault is a task that the client could not do, an exceeded timeout or an invalid update. Each accepted update
+    removes one.
+
+    Args:
+        max_token_tasks: capacity of a token without faults.
+    """
+
+    def __init__(self, max_token_tasks: int) -> None:
+        self._max_token_tasks = max_token_tasks
+        self._clients: OrderedDict[str, int] = OrderedDict()
+        self._tokens: OrderedDict[str, int] = OrderedDict()
+        self._accepted_at: OrderedDict[str, float] = OrderedDict()
+
+    def record_fault(self, client: str, token: str) -> None:
+        """Count a fault of the client and of its token."""
+        _change(self._clients, client, 1)
+        _change(self._tokens, token, 1)
+
+    def record_timeout(self, client: str, token: str) -> None:
+        """Count a fault, and treat the client as unproven until another of its updates is accepted."""
+        self.record_fault(client, token)
+        self._accepted_at.pop(client, None)
+
+    def credit(self, client: str, token: str, done_at: float) -> None:
+        """Remove a fault for an accepted update. ``done_at`` is the time at which its upload was complete."""
+        self._accepted_at.pop(client, None)
+        self._accepted_at[client] = done_at
+        while len(self._accepted_at) > MAX_REPUTATIONS:
+            self._accepted_at.popitem(last=False)
+        _change(self._clients, client, -1)
+        _change(self._tokens, token, -1)
+
+    def last_accepted_at(self, client: str) -> float:
+        """Return when the client's latest accepted update was uploaded; negative infinity for an unproven client."""
+        return self._accepted_at.get(client, -inf)
+
+    def faults(self, client: str, token: str) -> int:
+        """Return the sum of the client's and the token's faults."""
+        return self._clients.get(client, 0) + self._tokens.get(token, 0)
+
+    def client_capacity(self, client: str) -> int:
+        """Return how many tasks the client may have at the same time.
+
+        That is ``MAX_SLOTS``, the limit for any client, or ``FIRST_SLOTS`` for an unproven client. Each of its faults
+        halves the result, down to one.
+        """
+        slots = MAX_SLOTS if client in self._accepted_at else FIRST_SLOTS
+        halvings = self._clients.get(client, 0)
+        return max(1, slots >> halvings)
+
+    def token_capacity(self, token: str) -> int:
+        """Return how many tasks the token's clients may have together.
+
+        That is ``max_token_tasks``, halved for every ``FAULTS_PER_HALVING`` faults. Faults do not reduce it below
+        ``FIRST_SLOTS``.
+        """
+        halvings = self._tokens.get(token, 0) // FAULTS_PER_HALVING
+        return max(min(FIRST_SLOTS, self._max_token_tasks), self._max_token_tasks >> halvings)
+
+
+def _change(faults: OrderedDict[str, int], name: str, by: int) -> None:
+    count = faults.pop(name, 0) + by
+    if count > 0:
+        faults[name] = count
+    while len(faults) > MAX_REPUTATIONS:
+        faults.popitem(last=False)
+
+
+class Speeds:
+    """Recognises slow devices by comparing the speeds that clients report, in GFLOP/s, with the usual speed.
+
+    A false report gains little. Speeds above the usual one are treated like the usual one, and only the speeds of
+    clients with accepted updates determine the usual one.
+    """
+
+    def __init__(self) -> None:
+        self._latest: deque[float] = deque(maxlen=SPEEDS_WINDOW)
+        self._usual: float | None = None
+
+    def learn(self, speed: float | None) -> None:
+        """Record the speed of a client whose update was accepted, if it reports one."""
+        if speed is not None:
+            self._latest.append(speed)
+            self._usual = median(self._latest)
+
+    def halvings(self, speed: float | None) -> int:
+        """Return how often the usual speed can be halved without falling below this one, from 0 to ``MAX_HALVINGS``.
+
+        The result is 0 while either speed is unknown.
+        """
+        if speed is None or self._usual is None or speed >= self._usual:
+            return 0
+        return min(MAX_HALVINGS, floor(log2(self._usual / speed)))

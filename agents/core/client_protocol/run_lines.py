@@ -1,0 +1,129 @@
+"""Describe a run in one line of ``GET /runs``. The dashboard lists these lines, and clients choose a run from them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from pydantic import TypeAdapter
+
+from fedbus.agents.core.client_protocol.open_run import OpenRunState
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
+from fedbus.agents.core.schemas.protection import SignedStatement
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.best import best_json
+from fedbus.agents.core.views.metric import further_criterion
+from fedbus.agents.core.views.status import RunStatus, RunSummary
+from fedbus.bus.schemas.values import Ref
+
+LISTED_CLASSES = 4
+"""Number of class names in a line of ``GET /runs``, which pages request every few seconds."""
+
+
+@dataclass(frozen=True)
+class RunFacts:
+    """What the gateway keeps of a run's start, also after the run has finished. ``RunLine`` describes the fields."""
+
+    classes: tuple[str, ...] = ()
+    class_count: int = 0
+    is_at_sites: bool = False
+    is_fit: bool = False
+    has_visitors: bool = False
+    has_class_sums: bool = False
+
+    @classmethod
+    def of(cls, config: RunConfig, dataset: RunDataset | None) -> RunFacts:
+        """Return the facts of a run. ``dataset`` is None if it cannot be read any more."""
+        classes = dataset.classes if dataset else ()
+        return cls(
+            classes=classes[:LISTED_CLASSES],
+            class_count=len(classes),
+            is_at_sites=bool(config.sites) and config.visitors is None,
+            is_fit=config.fit is not None,
+            has_visitors=config.visitors is not None,
+            has_class_sums=config.has_class_sums,
+        )
+
+
+@dataclass
+class RunLine:
+    """A run in the response to ``GET /runs``. If the run estimates a quantity, each accuracy is R².
+
+    ``models`` is the newest round with an evaluated model, or the number of models after the end or with visitors.
+    ``best_json`` describes the fields ``best_…``. The response omits a field that has its default.
+    """
+
+    run: str
+    status: RunStatus
+    rounds: int
+    models: int
+    users: int
+    kind: str
+    started_at: str
+    accuracy: float | None
+    base_accuracy: float | None
+    best_round: int | None
+    best_accuracy: float | None
+    best_is_independent: bool | None
+    best_by: str = DEFAULT_CRITERION
+    """The criterion that has selected ``best_round``."""
+    further: str = ""
+    """A criterion that says more about the newest model than its accuracy, if there is one."""
+    further_value: float | None = None
+    is_protected: bool = False
+    helpers: dict[str, SignedStatement | None] | None = None
+    """Only for an open protected run: the statement of each helper, or null until it has joined."""
+    artifacts: Ref | None = None
+    """Only for an open run: the manifest of its artifacts, which describes the examples that its model takes."""
+    classes: tuple[str, ...] = ()
+    """The first names of the ``class_count`` classes. Every token that lists the run can read them in its manifest."""
+    class_count: int = 0
+    is_at_sites: bool = False
+    """Whether only invited sites train the run. Other clients ignore it."""
+    is_fit: bool = False
+    """Whether the model is solved from the sums of a table, like a linear regression."""
+    has_visitors: bool = False
+    """Whether only visitors train the run, each on own examples."""
+    has_class_sums: bool = False
+    """Whether clients send class sums, in which each example counts once."""
+
+
+_LINE = TypeAdapter(RunLine)
+
+
+def line_as_json(
+    name: str, run: RunSummary, started_at: datetime, facts: RunFacts, opened: OpenRunState | None
+) -> dict[str, Any]:
+    """Return a run's ``RunLine`` without the fields that have their default. ``opened`` is None after its end."""
+    best: dict[str, Any] = best_json(run.best)
+    criterion = run.best.criterion if run.best else Criterion()
+    score = run.score
+    further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None
+    if score and score.accuracy is None and score.declared("loss") is not None:
+        further = further or Criterion("loss")
+    # A run of visitors may have no held-out examples, and so no evaluations.
+    models = run.models if facts.has_visitors else run.evaluated
+    if run.finished:
+        models = max(models, run.finished.rounds)
+    line = RunLine(
+        run=name,
+        status=run.status,
+        rounds=run.rounds,
+        models=models,
+        users=run.users,
+        kind=run.kind,
+        started_at=started_at.astimezone(UTC).isoformat(),
+        accuracy=run.score.accuracy if run.score else None,
+        base_accuracy=run.base.accuracy if run.base else None,
+        best_by=str(criterion),
+        further=str(further or ""),
+        further_value=further.value(score) if further and score else None,
+        is_protected=run.has.budget,
+        **best,
+        helpers=opened.statements if opened else None,
+        artifacts=opened.artifacts if opened else None,
+        **vars(facts),
+    )
+    return dict(_LINE.dump_python(line, mode="json", exclude_defaults=True))
