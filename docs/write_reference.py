@@ -29,7 +29,8 @@ from fedbus.agents.core.schemas.__main__ import DESCRIPTION
 from fedbus.agents.core.schemas.setting_list import GROUPS, Setting, all_settings, settings_with_options
 from fedbus.agents.gateway import web
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.runtime.settings import settings_classes, variable
+from fedbus.agents.runtime.environment_checks import settings_classes
+from fedbus.agents.runtime.settings import variable
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.cli.options import option_of
 from fedbus.agents.tools.dashboard.routes import with_dashboard

@@ -75,14 +75,17 @@ class DistributedAggregation:
         async with self._bus.subscribe_live(PartialSumReady) as reports:
             async for report in reports:
                 key = (report.run, report.round)
-                split, now = self._rounds.get(key), datetime.now(UTC)
+                split = self._rounds.get(key)
+                now = datetime.now(UTC)
                 if split is not None and report.aggregator != self._own_id and split.receive(report, now):
                     self._check_at[key] = now
                     self._wake()
 
     def _alive(self) -> set[str]:
         since = time.monotonic() - DEAD_AFTER_S
-        self._last_heartbeats = {id_: at for id_, at in self._last_heartbeats.items() if at >= since}
+        self._last_heartbeats = {
+            member: heard_at for member, heard_at in self._last_heartbeats.items() if heard_at >= since
+        }
         return {self._own_id, *self._last_heartbeats}
 
     def begin(self, aggregation: RoundAggregation) -> None:
@@ -135,9 +138,10 @@ class DistributedAggregation:
         """Publish this aggregator's progress, unless the same report was published within ``REPORT_INTERVAL``."""
         if (report := split.report(through)) is None:
             return
-        key, now = (report.run, report.round), datetime.now(UTC)
-        last, at = self._reported.get(key, (None, now))
-        if report != last or now >= at + REPORT_INTERVAL:
+        key = (report.run, report.round)
+        now = datetime.now(UTC)
+        last, reported_at = self._reported.get(key, (None, now))
+        if report != last or now >= reported_at + REPORT_INTERVAL:
             self._reported[key] = report, now
             await self._bus.publish_live(report)
 

@@ -1,18 +1,20 @@
 """The aggregator agent: adds a round's updates, closes the round and publishes its model.
 
-It reads the updates from the object store in batches, and reads the next batch while it adds one.
+``RoundAggregation`` makes the decisions. The base class ``LiveAgent`` calls ``take`` with each event, and ``decide``
+once it has caught up with the stream. Its ``aggregate`` carries out a decision with ``add_updates`` and ``publish``.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 from weakref import WeakSet
 
 from fedbus.agents.aggregator.distributed_aggregation import DistributedAggregation, OnBatch
+from fedbus.agents.aggregator.progress_listener import ProgressListener
+from fedbus.agents.aggregator.update_fetcher import fetch_in_order
 from fedbus.agents.core.fits.interface import FitFailedError
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.state import RoundState
@@ -20,7 +22,6 @@ from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     ModelPublished,
-    Progress,
     RoundExtended,
     RoundPayload,
     RoundPlanned,
@@ -29,25 +30,17 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
 )
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
-from fedbus.agents.runtime.driver import FetchedUpdate, fetch_update
+from fedbus.agents.runtime.driver import FetchedUpdate
 from fedbus.agents.runtime.event_loop import LiveAgent
 from fedbus.agents.runtime.metric_values import MetricValue, RoundStatus, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.objects.store import SHORT_BYTES, ObjectStore
-from fedbus.bus.process.batches import in_batches
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import background, gather_or_cancel
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 
-MAX_BATCH_UPDATES = 128
-"""Most updates in a batch. Small updates of a batch are read together, which is faster than one by one."""
-MAX_BATCH_BYTES = 8 << 20
-"""Maximum size of a batch of updates in bytes, to limit memory. A larger update is read alone."""
-_BATCHES_AHEAD = 2
-"""Batches in memory or on disk at a time: one is added while the next is read."""
 log = logging.getLogger(__name__)
 
 
@@ -61,7 +54,7 @@ class Aggregator(LiveAgent):
     def __init__(self, bus: Bus) -> None:
         super().__init__(bus, "aggregator")
         self._updates = DistributedAggregation(bus, self._add, self._follower.wake)
-        self._progress = _ProgressListener(bus, self._note_progress)
+        self._progress = ProgressListener(bus, self._note_progress)
         self._runs: dict[str, RunAggregation] = {}
         self._open: dict[RoundAggregation, datetime] = {}
         """The rounds without a model or failure, each with the time of its first event.
@@ -149,6 +142,10 @@ class Aggregator(LiveAgent):
         times = (aggregation.state.next_decision_at(), self._updates.next_check_at(aggregation))
         return min(filter(None, times), default=None)
 
+    def _is_due(self, aggregation: RoundAggregation, now: datetime) -> bool:
+        due = self._due(aggregation)
+        return due is not None and due <= now
+
     async def decide(self) -> None:
         """Decide on every round with new events or an expired deadline.
 
@@ -156,7 +153,7 @@ class Aggregator(LiveAgent):
         therefore returns early, and ``Follower`` calls it again.
         """
         now = self.now()
-        expired = [aggregation for aggregation in self._open if (at := self._due(aggregation)) and at <= now]
+        expired = [aggregation for aggregation in self._open if self._is_due(aggregation, now)]
         for aggregation in dict.fromkeys([*self._changed, *expired]):
             if not self._follower.may_decide:
                 return
@@ -218,103 +215,6 @@ def _log_fields(about: RoundState | RoundPayload) -> dict[str, object]:
     return {"run": about.run, "round": about.round}
 
 
-class _ProgressListener:
-    """Waits for the next progress of a run.
-
-    A hundred clients report their progress some hundred times a second. So the listener subscribes to the messages of
-    one run at a time, and only until the first one arrives.
-
-    Args:
-        on_progress: called with the name of a run after a client of the run has reported progress.
-    """
-
-    def __init__(self, bus: Bus, on_progress: Callable[[str], object]) -> None:
-        self._bus = bus
-        self._on_progress = on_progress
-        self._wanted: set[str] = set()
-        self._changed = asyncio.Event()
-        self._waiting: dict[str, asyncio.Task[None]] = {}
-
-    def wait_for(self, run: str) -> None:
-        """Call ``on_progress`` once, as soon as a client of the run reports progress."""
-        self._wanted.add(run)
-        self._changed.set()
-
-    def forget(self, run: str) -> None:
-        """Stop waiting for the progress of a run that has ended."""
-        self._wanted.discard(run)
-        if (waiting := self._waiting.pop(run, None)) is not None:
-            waiting.cancel()
-
-    async def serve(self) -> None:
-        """Receive messages until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            while True:
-                await self._changed.wait()
-                self._changed.clear()
-                for run in self._wanted - self._waiting.keys():
-                    self._waiting[run] = group.create_task(self._wait_for(run))
-
-    async def _wait_for(self, run: str) -> None:
-        async with self._bus.subscribe_live(Progress, run=run) as messages:
-            async for _ in messages:
-                break
-        self._wanted.discard(run)
-        self._waiting.pop(run, None)
-        self._on_progress(run)
-
-
 async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the aggregator until ``stop`` is set."""
     await Aggregator(bus).serve_until(stop)
-
-
-def batches(updates: Sequence[PendingUpdate]) -> Iterator[list[PendingUpdate]]:
-    """Split the updates, in their order, into batches that are read at once."""
-    return in_batches(
-        updates, lambda pending: pending.update.update.size, most=MAX_BATCH_UPDATES, most_bytes=MAX_BATCH_BYTES
-    )
-
-
-async def fetch_in_order(
-    objects: ObjectStore,
-    updates: Sequence[PendingUpdate],
-    process: Callable[[Sequence[FetchedUpdate]], Awaitable[bool]],
-) -> None:
-    """Call ``process`` with one batch after the other until it returns False.
-
-    The bytes of a batch are available only during its call.
-
-    Raises:
-        ObjectTimeoutError, BrokerUnavailableError: the broker does not answer.
-        any error of ``process``.
-    """
-    slots, ended = asyncio.Semaphore(_BATCHES_AHEAD), False
-
-    async def handle(batch: Sequence[PendingUpdate], previous: asyncio.Event, done: asyncio.Event) -> None:
-        nonlocal ended
-        async with slots:
-            if not ended:
-                async with _fetch_batch(objects, batch) as fetched:
-                    await previous.wait()
-                    ended = ended or not await process(fetched)
-            done.set()
-
-    turns = [asyncio.Event()]
-    turns[0].set()
-    handlers = []
-    for batch in batches(updates):
-        turns.append(asyncio.Event())
-        handlers.append(handle(batch, *turns[-2:]))
-    await gather_or_cancel(handlers)
-
-
-@contextlib.asynccontextmanager
-async def _fetch_batch(objects: ObjectStore, batch: Sequence[PendingUpdate]) -> AsyncIterator[Sequence[FetchedUpdate]]:
-    refs = [pending.update.update for pending in batch]
-    if all(ref.size <= SHORT_BYTES for ref in refs):
-        # The object store can read many objects of at most SHORT bytes with few requests.
-        yield [FetchedUpdate(*pair) for pair in zip(batch, await objects.get_all(refs), strict=True)]
-        return
-    async with contextlib.AsyncExitStack() as files:
-        yield await gather_or_cancel(fetch_update(objects, pending, files) for pending in batch)

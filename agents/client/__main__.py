@@ -17,7 +17,8 @@ from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, Traine
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.crash_points import check_crash_points
-from fedbus.agents.runtime.settings import ProcessSettings, warn_of_misspelled
+from fedbus.agents.runtime.environment_checks import warn_of_misspelled
+from fedbus.agents.runtime.settings import ProcessSettings
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import configure

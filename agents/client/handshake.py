@@ -27,7 +27,7 @@ from fedbus.agents.core.client_protocol.messages import (
     parse_server_message,
 )
 from fedbus.agents.runtime.address import Address, process_headers
-from fedbus.agents.runtime.machine import websocket_proxy
+from fedbus.agents.runtime.network import websocket_proxy
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
 

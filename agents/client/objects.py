@@ -19,7 +19,8 @@ import httpx
 
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError, why_unreachable
 from fedbus.agents.runtime.gateway_connection import ForeignAnswerError, RequestRefusedError, check_status
-from fedbus.agents.runtime.machine import cache_folder, uses_proxy
+from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.runtime.network import uses_proxy
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.files import sha256_of
 from fedbus.bus.schemas.values import Ref

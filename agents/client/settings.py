@@ -14,7 +14,8 @@ from pydantic import Field, SecretStr, ValidationError, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL
-from fedbus.agents.runtime.settings import PREFIX, SettingsError, TextList, misspelled, variable, variables
+from fedbus.agents.runtime.environment_checks import misspelled
+from fedbus.agents.runtime.settings import PREFIX, SettingsError, TextList, variable, variables
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import NAME_PATTERN
 

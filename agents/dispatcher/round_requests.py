@@ -1,4 +1,8 @@
-"""Turn requests for rounds that cannot be started into dead letters, each with its reason."""
+"""Reject the requests for rounds that cannot be started.
+
+Any program can publish ``round.started``, and gets no reply. So the dispatcher copies an invalid request to the queue
+of dead letters, with its reason, where the operator can read it.
+"""
 
 from __future__ import annotations
 
@@ -51,8 +55,10 @@ class RoundRequests:
 
     async def reject_invalid(self) -> None:
         """Make the collected requests dead letters."""
-        rejected, self._rejected = self._rejected, []
-        unexplained, self._unexplained = self._unexplained, {}
+        rejected = self._rejected
+        self._rejected = []
+        unexplained = self._unexplained
+        self._unexplained = {}
         for run, requests in unexplained.items():
             reason = await self._explain_unknown(run)
             rejected += [(stored, reason) for stored in requests]
@@ -64,8 +70,6 @@ class RoundRequests:
     async def _explain_unknown(self, run: str) -> str:
         """Return why a run has no more rounds: it finished before this agent started, or does not exist."""
         ended = await self._bus.find(events_of_type(RunFinished.TYPE, run))
-        return (
-            finished_run_sentence(run, ended.event.data)
-            if ended and isinstance(ended.event.data, RunFinished)
-            else unknown_run_sentence(run)
-        )
+        if ended and isinstance(ended.event.data, RunFinished):
+            return finished_run_sentence(run, ended.event.data)
+        return unknown_run_sentence(run)

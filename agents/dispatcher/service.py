@@ -47,7 +47,8 @@ class Dispatcher(LiveAgent):
         """The runs with new events since the last decision, each with its latest event."""
         self._open_runs = OpenRuns()
         """Computes the checkpoints."""
-        self._requests, self._damage = RoundRequests(bus), StoreDamage(bus)
+        self._requests = RoundRequests(bus)
+        self._damage = StoreDamage(bus)
 
     async def take(self, stored: Stored) -> None:
         """Apply one event to its run."""
@@ -76,13 +77,15 @@ class Dispatcher(LiveAgent):
         for run in await self._damage.fail_runs(self._runs.values(), self):
             self._changed.setdefault(run, self._latest[run])
         await self._publish_checkpoint()
-        changed, self._changed = self._changed, {}
+        changed = self._changed
+        self._changed = {}
         for run, cause in changed.items():
             await self.dispatch(self._runs[run], cause)
 
     async def store_spec(self, spec: TaskSpec) -> Ref:
         """Store the settings of a round's tasks, and check at the same time that its base model exists."""
-        return (await asyncio.gather(self.objects.expect(spec.base_model), super().store_spec(spec)))[1]
+        _, stored = await asyncio.gather(self.objects.expect(spec.base_model), super().store_spec(spec))
+        return stored
 
     async def publish(self, data: Payload, cause: Event | None) -> None:
         """Publish an event, and log a plan."""
@@ -108,7 +111,8 @@ class Dispatcher(LiveAgent):
 
         A checkpoint lists the open runs, so that a starting agent need not read the events of finished ones.
         """
-        due, self._open_runs.due = self._open_runs.due, None
+        due = self._open_runs.due
+        self._open_runs.due = None
         if due is None or self._bus.unreadable:
             return
         try:
@@ -120,14 +124,12 @@ class Dispatcher(LiveAgent):
 
     def figures(self) -> list[MetricValue]:
         """Return metrics about the rounds of unfinished runs, and the ε so far of protected ones."""
-        spent = {
-            state.run: privacy.epsilon
-            for state in self._runs.values()
-            for _, progress in sorted(state.rounds.items())
-            if progress.published and (privacy := progress.published.privacy) and privacy.epsilon is not None
-        }
         text = "epsilon so far of an open protected run"
-        budgets = [MetricValue("run_epsilon", text, epsilon, {"run": run}) for run, epsilon in spent.items()]
+        budgets = []
+        for state in self._runs.values():
+            epsilon = _spent_epsilon(state)
+            if epsilon is not None:
+                budgets.append(MetricValue("run_epsilon", text, epsilon, {"run": state.run}))
         return budgets + round_metrics(
             RoundStatus(
                 run=state.run,
@@ -140,6 +142,15 @@ class Dispatcher(LiveAgent):
             for state in self._runs.values()
             for number, progress in state.rounds.items()
         )
+
+
+def _spent_epsilon(state: RunState) -> float | None:
+    """Return the ε of the run's newest model that has one. It covers all earlier rounds."""
+    for number in sorted(state.rounds, reverse=True):
+        published = state.rounds[number].published
+        if published and published.privacy and published.privacy.epsilon is not None:
+            return published.privacy.epsilon
+    return None
 
 
 async def serve(bus: Bus, stop: asyncio.Event) -> None:

@@ -18,6 +18,9 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 
+SHOWN_SEQUENCES = 10
+"""Most lost events that the reason of a failed run names, because its length is limited."""
+
 
 class StoreDamage:
     """Checks the runs once after each new loss of events."""
@@ -43,12 +46,14 @@ class StoreDamage:
         """
         if (lost := self._bus.unreadable) == self._checked:
             return []
-        numbers, damaged = ", ".join(map(str, lost[:10])), []
+        numbers = ", ".join(map(str, lost[:SHOWN_SEQUENCES]))
+        damaged = []
         for state in runs:
             if subjects := await self._bus.unreadable_subjects(events_of(state.run)):
                 state.problem = f"the broker's store is damaged: {subjects[0]} cannot be read (lost events: {numbers})"
                 damaged.append(state.run)
-        orphans, self._orphans = self._orphans, {}
+        orphans = self._orphans
+        self._orphans = {}
         for run, cause in orphans.items():
             if await self._bus.find(events_of_type(RunFinished.TYPE, run)) is None:
                 reason = f"the broker's store is damaged: the start of the run cannot be read (lost events: {numbers})"

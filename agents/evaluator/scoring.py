@@ -1,4 +1,8 @@
-"""Score a model on held-out examples."""
+"""Score a model on held-out examples, for the evaluator and for simulations.
+
+The *engine* runs the model. The *task type*, such as image classification, turns examples into inputs and outputs into
+scores. Frozen layers give the same results for every model of a run, so these are computed once.
+"""
 
 from __future__ import annotations
 
@@ -52,20 +56,14 @@ class HeldOutScorer:
         self._features: dict[int, Tensor] = {}
         """The inputs of the trainable layers for the first batches, by the index of their first example."""
         self.labels = labels
+        self._patched: HeldOutScorer | None = None
+        """Scores the images of other classes with the patch of a backdoor, labelled as its target class."""
         others = labels != backdoor
-        self._patched = (
-            HeldOutScorer(
-                engine,
-                task_type,
-                with_patch(examples[others]),
-                np.full(others.sum(), backdoor, np.int64),
-                classes=classes,
-                values=values,
+        if backdoor is not None and others.any():
+            targets = np.full(others.sum(), backdoor, np.int64)
+            self._patched = HeldOutScorer(
+                engine, task_type, with_patch(examples[others]), targets, classes=classes, values=values
             )
-            if backdoor is not None and others.any()
-            else None
-        )
-        """The images of other classes with the patch of a backdoor, labelled as its target class."""
 
     async def scores(self, parameters: NDArray[np.float32]) -> ModelScores:
         """Return the scores of the model with these trainable parameters."""

@@ -1,6 +1,6 @@
 """The evaluator agent: scores each round's model and the base model on the run's held-out examples.
 
-Real users score the models themselves, and the evaluator pools their sums.
+Sites keep their held-out examples. Each scores the models itself, and the evaluator pools the sums that they send.
 """
 
 from __future__ import annotations
@@ -82,9 +82,12 @@ class Evaluator:
         crash_point("evaluator.received")
         match stored.event.data:
             case RunStarted() as started:
-                number, model = 0, started.base_model
+                number = 0
+                model = started.base_model
             case ModelPublished() as published:
-                started, number, model = await self._start_of(published.run), published.round, published.model
+                started = await self._start_of(published.run)
+                number = published.round
+                model = published.model
             case UserEvaluated() as answer:
                 await self._pool(await self._start_of(answer.run), answer.round, stored)
                 return
@@ -110,18 +113,23 @@ class Evaluator:
             )
 
     async def _pool(self, started: RunStarted, number: int, cause: Stored) -> None:
-        """Publish the evaluation of a round if all real users have answered."""
+        """Publish the evaluation of a round if all sites have answered, also for the base model."""
         if await self._bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number))):
             return
-        if (answers := await self._answers(started, number)) and (of_base := await self._answers(started, 0)):
-            classes = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset)).classes
-            evaluated = await pooled_evaluation(self._bus.objects, started, classes, of_base, answers)
-            crash_point("evaluator.details_put")
-            await self._bus.publish(evaluated, cause=cause.event)
-            crash_point("evaluator.published")
+        answers = await self._answers(started, number)
+        if not answers:
+            return
+        of_base = await self._answers(started, 0)
+        if not of_base:
+            return
+        classes = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset)).classes
+        evaluated = await pooled_evaluation(self._bus.objects, started, classes, of_base, answers)
+        crash_point("evaluator.details_put")
+        await self._bus.publish(evaluated, cause=cause.event)
+        crash_point("evaluator.published")
 
     async def _answers(self, started: RunStarted, number: int) -> list[UserEvaluated]:
-        """Return the answers of all real users for a round, or none if one is missing."""
+        """Return the answers of all sites for a round, or none if one is missing."""
         answers = []
         for user in started.config.sites:
             stored = await self._bus.find(filter_of(UserEvaluated, run=started.run, round=str(number), user=user))
@@ -184,12 +192,14 @@ class Evaluator:
         if run in self._base:
             return self._base[run]
         stored = await self._bus.find(event_subject(_PAYLOAD.model_construct(run=run, round=0)))
-        if stored is None or not isinstance(evaluated := stored.event.data, ModelEvaluated) or not evaluated.details:
+        evaluated = stored.event.data if stored else None
+        if not isinstance(evaluated, ModelEvaluated) or not evaluated.details:
             return None
         try:
             details = EvaluationDetails.model_validate_json(await self._bus.objects.get(evaluated.details))
             # In round 0, the updated model is the base model. Only it has the results on the report half.
-            _keep(self._base, run, scores_in(evaluated, details)[1], RUNS_KEPT)
+            _, updated = scores_in(evaluated, details)
+            _keep(self._base, run, updated, RUNS_KEPT)
             return self._base[run]
         except (ObjectMissingError, ObjectCorruptError, ValueError):
             log.warning("the details of an evaluation cannot be read", extra={"run": run, "round": evaluated.round})
@@ -211,6 +221,7 @@ class Evaluator:
         return self._scorers[key]
 
     async def _open(self, started: RunStarted) -> HeldOutScorer:
+        """Load the run's model and held-out examples. Raise EvaluationError if they do not fit together."""
         try:
             manifest = ArtifactManifest.model_validate_json(await self._bus.objects.get(started.artifacts))
             dataset = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset))
@@ -247,7 +258,7 @@ async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the evaluator until ``stop`` is set."""
     with temporary_folder("evaluator") as cache:
         evaluator = Evaluator(bus, cache)
-        filters = [events_of_type(each.TYPE) for each in (RunStarted, ModelPublished, UserEvaluated)]
+        filters = [events_of_type(kind.TYPE) for kind in (RunStarted, ModelPublished, UserEvaluated)]
         # The worker counts the attempts, and the broker has no limit (max_deliver=-1). With one, a crash in the last
         # attempt would leave the model without evaluation.failed, and the run would keep waiting.
         async with bus.pull("evaluator", filters, ack_wait_s=ACK_WAIT_S, max_ack_pending=8, max_deliver=-1) as consumer:

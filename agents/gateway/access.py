@@ -29,7 +29,7 @@ from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import abort_connection
 from fedbus.agents.runtime.address import PROCESS_HEADER
-from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.network import is_loopback
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.client import Bus

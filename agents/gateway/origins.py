@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 from urllib.parse import urlsplit
 
-from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.network import is_loopback
 
 log = logging.getLogger(__name__)
 EVERY_ORIGIN = "*"

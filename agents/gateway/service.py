@@ -18,7 +18,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import limited_protocols
 from fedbus.agents.gateway.web import Routing, application
-from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import httpx2
 from openai import DefaultAsyncHttpxClient
 
-from fedbus.agents.runtime.machine import uses_proxy
+from fedbus.agents.runtime.network import uses_proxy
 
 MOST_RESPONSE_BYTES = 8 << 20
 """Maximum bytes of an uncompressed response, far more than an answer about labels has."""

@@ -1,4 +1,4 @@
-"""Address of a gateway with the client's token, and explanations of failed connections."""
+"""Describe how a native client, a site or a helper reaches its gateway, and why an attempt has failed."""
 
 from __future__ import annotations
 

@@ -18,9 +18,10 @@ PAGE = _INSTALLED_PAGE if _INSTALLED_PAGE.is_dir() else PACKAGES / "browser_clie
 """Folder of the built dashboard. It does not exist in a checkout where the dashboard was not built."""
 
 
-def artifacts_folder(given: Path, start: Path = Path()) -> Path:
+def artifacts_folder(name: Path, start: Path = Path()) -> Path:
     """Return the folder that ``--artifacts`` names: a path from ``start``, or else one of ``NAMED_ARTIFACTS``."""
-    return start / given if (start / given).exists() else NAMED_ARTIFACTS.get(str(given), start / given)
+    folder = start / name
+    return folder if folder.exists() else NAMED_ARTIFACTS.get(str(name), folder)
 
 
 def is_sample(users: Path) -> bool:

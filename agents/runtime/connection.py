@@ -28,21 +28,23 @@ from fedbus.bus.schemas.tokens import operators_token, own_helpers_token
 DEFAULT_STORE = Path(".fedbus")
 DEFAULT_GATEWAY_PORT = 8700
 DEFAULT_GATEWAY_URL = f"http://127.0.0.1:{DEFAULT_GATEWAY_PORT}"
-FILE_NAME, GATEWAY_FILE = "connection.json", "gateway.url"
+FILE_NAME = "connection.json"
+GATEWAY_FILE = "gateway.url"
 HELPERS = "helpers"
 """Folder in the store with a folder for each helper of protected runs."""
 _LOGINS = ("NATS_USER", "NATS_PASSWORD", "NATS_TOKEN", "NATS_CREDS")
 
 
-def dashboard_url(known: Mapping[str, str], view: str = "") -> str:
+def dashboard_url(variables: Mapping[str, str], view: str = "") -> str:
     """Return the URL of the dashboard, or of one of its views, with a token.
 
-    It is the operator's token if the environment variables ``known`` have the operator's password, else the join token.
+    It is the operator's token if the environment ``variables`` have the operator's password, else the join token.
     """
-    password = known.get("NATS_PASSWORD") if known.get("NATS_USER") == OPERATOR else None
-    token = operators_token(password) if password else known.get("FEDBUS_GATEWAY_JOIN_TOKEN", "")
-    url = known.get("FEDBUS_GATEWAY_URL") or DEFAULT_GATEWAY_URL
-    return f"{url}/#/{view}{f'?token={token}' if token else ''}"
+    password = variables.get("NATS_PASSWORD") if variables.get("NATS_USER") == OPERATOR else None
+    token = operators_token(password) if password else variables.get("FEDBUS_GATEWAY_JOIN_TOKEN", "")
+    url = variables.get("FEDBUS_GATEWAY_URL") or DEFAULT_GATEWAY_URL
+    query = f"?token={token}" if token else ""
+    return f"{url}/#/{view}{query}"
 
 
 class InstanceInfo(BaseModel):
@@ -151,7 +153,7 @@ def _with_added_roles(passwords: dict[str, str]) -> dict[str, str]:
 
 def misleading_variables(connection: InstanceInfo) -> list[str]:
     """Return the environment variables that lead an operator's commands to another broker, or to a refused login."""
-    present = {name: value for name in ("NATS_URL", *_LOGINS) if (value := os.environ.get(name))}
+    present = {name: os.environ[name] for name in ("NATS_URL", *_LOGINS) if os.environ.get(name)}
     expected = connection.env(OPERATOR)
     is_same_broker = _host_and_port(present.get("NATS_URL", connection.nats_url)) == _host_and_port(connection.nats_url)
     is_same_login = all(present[name] == expected.get(name) for name in _LOGINS if name in present)
@@ -174,9 +176,9 @@ class BrokerDiscovery:
     def __init__(self, role: str, store: Path = DEFAULT_STORE, *, url: str | None = None) -> None:
         self._role = role
         self._store = store
-        self._environment = {name: value for name, value in os.environ.items() if value} | (
-            {"NATS_URL": url} if url else {}
-        )
+        self._environment = {name: value for name, value in os.environ.items() if value}
+        if url:
+            self._environment["NATS_URL"] = url
 
     def load_settings(self) -> BusSettings:
         """Return the present settings for the broker, after adding missing variables to this process's environment."""
@@ -196,14 +198,15 @@ class BrokerDiscovery:
         return BusSettings.model_validate(fields)
 
     def _added(self) -> dict[str, str]:
+        """Return the variables of the instance in the file, unless the environment names its own broker or login."""
         instance = read_connection(self._store)
         if instance is None:
             return {}
-        if (url := self._environment.get("NATS_URL")) is not None and (
-            any(name in self._environment for name in _LOGINS)
-            or _host_and_port(url) != _host_and_port(instance.nats_url)
-        ):
-            return {}
+        url = self._environment.get("NATS_URL")
+        if url is not None:
+            has_own_login = any(name in self._environment for name in _LOGINS)
+            if has_own_login or _host_and_port(url) != _host_and_port(instance.nats_url):
+                return {}
         return instance.env(self._role)
 
 

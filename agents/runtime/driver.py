@@ -222,8 +222,10 @@ class Driver(ABC):
         If no update has a weight above 0, the base model and the earlier server state are published again.
         """
         plan = aggregation.required_plan()
-        model, state = plan.base_model, plan.server_state
-        with _mapped_arrays() if self._uses_broker else contextlib.nullcontext(in_memory) as new:
+        model = plan.base_model
+        state = plan.server_state
+        arrays = _mapped_arrays() if self._uses_broker else contextlib.nullcontext(in_memory)
+        with arrays as new:
             try:
                 async with contextlib.AsyncExitStack() as files:
                     parent = await files.enter_async_context(self.objects.local(model))

@@ -191,11 +191,11 @@ async def _fill(queue: EventQueue, items: AsyncIterator[Stored | CaughtUp]) -> N
         await queue.put(item)
 
 
-async def _next_or_timeout(queue: EventQueue, at: datetime | None) -> Stored | CaughtUp | None:
-    """Return the next item, or None at the time ``at`` or after a call of ``Follower.wake``."""
-    if at is None:
+async def _next_or_timeout(queue: EventQueue, due: datetime | None) -> Stored | CaughtUp | None:
+    """Return the next item, or None at the time ``due`` or after a call of ``Follower.wake``."""
+    if due is None:
         return await queue.get()
-    wait_s = (at - datetime.now(UTC)).total_seconds()
+    wait_s = (due - datetime.now(UTC)).total_seconds()
     try:
         # If the time has passed already, the handler's last decision had no effect. Do not repeat it at once.
         async with asyncio.timeout(wait_s if wait_s > 0 else PAUSE_S):

@@ -32,7 +32,8 @@ class SharedFeatures:
     """
 
     def __init__(self, path: Path, *, most_bytes: int = MAX_BYTES) -> None:
-        self._most_bytes, self._unchecked = most_bytes, most_bytes
+        self._most_bytes = most_bytes
+        self._unchecked = most_bytes
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             self._database = _opened(str(path))

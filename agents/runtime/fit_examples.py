@@ -1,4 +1,9 @@
-"""Convert between the rows of a fit and the examples and outputs of task types, so that all models are scored alike."""
+"""Let the fits of tables share datasets and scores with neural networks.
+
+A *fit*, such as a logistic regression, reads raw ``Rows`` and returns linear *predictors* [outputs, rows]. A prepared
+dataset instead has scaled values with filled gaps, and stores a numeric label as the index of the nearest of its
+*levels*. A *task type* scores logits. This module converts between the two.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,8 @@ class PreparedRows:
         """Return the rows of encoded examples [n, values] with these indices of classes or levels."""
         values = examples.astype(np.float64)
         for position, gap in self._gaps.items():
-            values[np.abs(examples[:, position] - np.float32(gap)) < GAP_TOLERANCE, position] = np.nan
+            is_gap = np.abs(examples[:, position] - np.float32(gap)) < GAP_TOLERANCE
+            values[is_gap, position] = np.nan
         if self._scaling is not None:
             values = values * self._scaling.deviation + self._scaling.mean
         outcomes = np.array(self._label.levels)[labels] if isinstance(self._label, QuantityLabel) else labels
@@ -63,14 +69,16 @@ def score_sums(manifest: FitManifest, rows: Rows, predictors: Floats) -> ScoreSu
 def _outputs_and_labels(
     manifest: FitManifest, rows: Rows, predictors: Floats
 ) -> tuple[NDArray[np.float32], NDArray[np.int64]]:
+    """Return what a network would output for these predictors, and the index of each row's class or level."""
     quantity = manifest.model.quantity
     if quantity is None:
         return logits_of(predictors).T.astype(np.float32), rows.labels.astype(np.int64)
     label = rows.study.label
     levels = standardised_levels(manifest.model.classes, quantity)
     estimates = (label.centre + label.spread * predictors[0] - quantity.mean) / quantity.deviation
-    nearest = np.searchsorted((levels[:-1] + levels[1:]) / 2, (rows.labels - quantity.mean) / quantity.deviation)
-    # The task type's ``output_slice`` explains these outputs.
+    midpoints = (levels[:-1] + levels[1:]) / 2
+    nearest = np.searchsorted(midpoints, (rows.labels - quantity.mean) / quantity.deviation)
+    # The task type recovers an estimate from its negative squared distances to the lowest and the highest level.
     outputs = -((estimates[:, None] - levels[[0, -1]]) ** 2)
     return outputs.astype(np.float32), nearest
 

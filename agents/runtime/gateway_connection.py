@@ -25,7 +25,7 @@ from pydantic import BaseModel
 
 from fedbus.agents.core.client_protocol.vocabulary import REVISION, name_of, own_vocabulary
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError, process_headers, why_unreachable
-from fedbus.agents.runtime.machine import uses_proxy
+from fedbus.agents.runtime.network import uses_proxy
 from fedbus.bus.errors import FedbusError, MalformedEventError
 from fedbus.bus.process.logs import ThrottledLog
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event, Stored, parse_event
@@ -34,8 +34,10 @@ T = TypeVar("T")
 M = TypeVar("M", bound=BaseModel)
 SILENCE_S = 45.0
 """Seconds without data after which a connection counts as lost. The gateway sends something every 15 seconds."""
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 10.0
-"""Seconds before another attempt. The pause doubles with each failure in a row."""
+FIRST_PAUSE_S = 0.1
+"""Seconds before the second attempt. The pause doubles with each failure in a row."""
+LONGEST_PAUSE_S = 10.0
+"""Longest pause in seconds, so that a site returns soon after a long outage."""
 MAX_RUNS = 16
 """Most runs that a site or helper follows at once. By default, a gateway allows a token so many feeds of events."""
 MAX_DOCUMENT_BYTES = 1 << 20
@@ -231,7 +233,8 @@ async def check_status(response: httpx.Response) -> None:
     text = (await _beginning(response, MAX_REFUSAL_BYTES)).decode(errors="replace").strip()
     is_text = response.headers.get("content-type", "").startswith("text/plain")
     shown = text[:SHOWN_CHARACTERS] if is_text else response.reason_phrase
-    if is_text and status == HTTPStatus.FORBIDDEN and text.endswith(code := f" [{SiteTakenError.code}]"):
+    code = f" [{SiteTakenError.code}]"
+    if is_text and status == HTTPStatus.FORBIDDEN and text.endswith(code):
         hint = "stop it first; if it is not yours, ask the coordinator for a new token: fedbus site invite NAME"
         raise SiteTakenError(shown.removesuffix(code), hint=hint)
     if is_text and status in _REFUSALS and re.fullmatch(_REFUSALS[status], text, re.DOTALL):

@@ -32,8 +32,12 @@ def heartbeat_values() -> dict[str, int | str]:
     counts = Counter[str]()
     for name, source in _sources:
         value = source()
-        counts.update({name: value} if isinstance(value, int) else {f"{name} {run}": value[run] for run in value})
-    return {**counts, **{f"{DELAY} {run}": reason for run, reason in {**_silences, **_reasons}.items()}}
+        if isinstance(value, int):
+            counts[name] += value
+        else:
+            counts.update({f"{name} {run}": count for run, count in value.items()})
+    delays = {f"{DELAY} {run}": reason for run, reason in (_silences | _reasons).items()}
+    return {**counts, **delays}
 
 
 def delays_in(state: Mapping[str, int | float | str]) -> dict[str, str]:
@@ -41,8 +45,12 @@ def delays_in(state: Mapping[str, int | float | str]) -> dict[str, str]:
 
     The name of the run is empty for a labeller of an older version, which does not report it.
     """
-    entries = ((name.partition(" "), str(value)) for name, value in state.items() if value)
-    return {run: reason for (key, _, run), reason in entries if key == DELAY}
+    delays = {}
+    for name, reason in state.items():
+        key, _, run = name.partition(" ")
+        if key == DELAY and reason:
+            delays[run] = str(reason)
+    return delays
 
 
 @contextlib.contextmanager

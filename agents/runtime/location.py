@@ -1,4 +1,4 @@
-"""The location of an agent, which is the hub or an edge site, and the examples that are stored there.
+"""Read users' examples where an agent runs: from the object store at the hub, or from the folder of an edge site.
 
 An edge site is a location that joins a run with its own users. Their examples are in a folder at the edge and are never
 sent to the hub, which is the main fedbus.
@@ -22,8 +22,10 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref, bucket_of
 from fedbus.data.user_dataset import MEDIA_TYPE
 
-EDGE_FILE, TRUTH_FILE = "site.json", "truth.json"
-"""Files in the folder of an edge site: its users with references to their examples, and the true labels."""
+EDGE_FILE = "site.json"
+"""The file in the folder of an edge site that lists its users, with references to their examples."""
+TRUTH_FILE = "truth.json"
+"""The file beside it with the true labels."""
 SEEN_BY_EDGES = (
     "Every edge site can read the labels, predictions and updates of all users in all runs of the hub, and the "
     "examples that the hub stores. A site's examples stay there, but updates can reveal them."

@@ -1,4 +1,4 @@
-"""Metrics of an agent: their values, the sources that compute them, and the metrics of rounds."""
+"""Let the parts of an agent offer metrics without importing a web server. ``metrics.py`` serves them to Prometheus."""
 
 from __future__ import annotations
 
@@ -71,7 +71,11 @@ class RoundStatus:
     @property
     def state(self) -> str:
         """``failed``, ``published`` (it has a model), ``closed`` (it takes no more updates) or ``open``."""
-        return "failed" if self.failed else "published" if self.published else "closed" if self.closed else "open"
+        if self.failed:
+            return "failed"
+        if self.published:
+            return "published"
+        return "closed" if self.closed else "open"
 
 
 def round_metrics(rounds: Iterable[RoundStatus]) -> list[MetricValue]:

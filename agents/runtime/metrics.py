@@ -81,8 +81,8 @@ class Telemetry:
             why = self.why_not_ready()
             lost = self.bus.unreadable if self.bus else ()
             gaps = [
-                f"event {at} of the stream cannot be read: the broker's store is damaged"
-                for at in lost[:SHOWN_UNREADABLE_EVENTS]
+                f"event {sequence} of the stream cannot be read: the broker's store is damaged"
+                for sequence in lost[:SHOWN_UNREADABLE_EVENTS]
             ]
             if len(lost) > SHOWN_UNREADABLE_EVENTS:
                 gaps.append(f"and {len(lost) - SHOWN_UNREADABLE_EVENTS} more")

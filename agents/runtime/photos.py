@@ -1,4 +1,9 @@
-"""Read the photos that a run's page shows. The gateway serves them, and a report embeds them."""
+"""Read the photos that a run's page shows. The gateway serves them, and a report embeds them.
+
+Clients report their predictions with each update, so the updates of round n + 1 show what the model of round n has
+learned. Photos are grouped by their outcome: training has *corrected* the prediction, it is still *wrong*, or a right
+one was *lost*.
+"""
 
 from __future__ import annotations
 
@@ -38,10 +43,19 @@ from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.user_dataset import decode_examples
 
-MAX_PHOTOS, MAX_BATCH, MAX_SIDE = 12, 8, 224
-"""Most photos of a group, most images of the correction, and their longest side in pixels."""
-MAX_EVENTS, MAX_ROUNDS, MAX_READ_BYTES = 4_000, 5, 256 << 20
-"""Most tasks or updates that are read of a round, most rounds that are tried, and most bytes of examples."""
+MAX_PHOTOS = 12
+"""Most photos of a group. A report embeds them, and should stay small."""
+MAX_BATCH = 8
+"""Most images of the training step that is shown. The default step has 7."""
+MAX_SIDE = 224
+"""Longest side of an image in pixels, which is the input size of ViT."""
+# These limits bound the work for one request, whatever the size of the run.
+MAX_EVENTS = 4_000
+"""Most tasks, and most updates, that are read of a round."""
+MAX_ROUNDS = 5
+"""Most rounds that are searched for predictions."""
+MAX_READ_BYTES = 256 << 20
+"""Most bytes of examples that are read."""
 GROUPS: tuple[Outcome, ...] = ("corrected", "wrong", "lost")
 
 
@@ -84,14 +98,16 @@ class Photos(Frozen):
 
 async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
     """Return the photos for the best trained model, or for the nearest one whose predictions are known."""
-    if not (has := contents_of(started)).images:
+    has = contents_of(started)
+    if not has.images:
         return Photos(missing="the run has no images")
     if not has.labels:
         return Photos(missing="the users keep their photos")
     if not has.user_figures:
         return Photos(missing="a protected run reports no predictions")
     models = await find_models(bus, started)
-    if not (rounds := predicted_rounds(models.models, models.scores.values())):
+    rounds = predicted_rounds(models.models, models.scores.values())
+    if not rounds:
         return Photos(missing="the predictions of a trained model are known only after two rounds")
     before = await _predictions(bus, started, models, 0)
     for number in rounds[:MAX_ROUNDS]:
@@ -108,6 +124,7 @@ async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
 
 
 async def _predictions(bus: EventBus, started: RunStarted, models: RunModels, number: int) -> Predictions:
+    """Return what the model of round ``number`` has predicted. The next round's updates report it."""
     events: list[Payload] = []
     for kind in (TaskAssigned, UpdateSubmitted):
         end = len(events) + MAX_EVENTS
@@ -121,31 +138,54 @@ async def _predictions(bus: EventBus, started: RunStarted, models: RunModels, nu
 
 
 async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared], before: Predictions) -> Photos:
+    """Choose the photos to show, and read their pixels from the users' examples."""
     spec = await read_document(bus, examples[0].task.spec, TaskSpec)
-    groups = {outcome: varied(each for each in examples if each.outcome == outcome) for outcome in GROUPS}
-    shown = [each for group in groups.values() for each in group[:MAX_PHOTOS]]
-    step = next((each for each in shown if each.outcome != "lost" and _has_trained_copies(each, before, spec)), None)
-    photos, correction, budget = dict[Compared, Photo](), None, MAX_READ_BYTES
-    for shard in dict.fromkeys(on_server(each.task.shard) for each in shown):
-        if shard.size > budget:
+    groups = {}
+    for outcome in GROUPS:
+        groups[outcome] = varied(example for example in examples if example.outcome == outcome)
+    shown = [example for group in groups.values() for example in group[:MAX_PHOTOS]]
+    trained = _first_trained(shown, before, spec)
+
+    photos: dict[Compared, Photo] = {}
+    correction = None
+    bytes_left = MAX_READ_BYTES
+    for shard in dict.fromkeys(on_server(example.task.shard) for example in shown):
+        if shard.size > bytes_left:
             continue
-        budget -= shard.size
+        bytes_left -= shard.size
         images, _ = await asyncio.to_thread(decode_examples, await bus.objects.get(shard))
-        for each in (each for each in shown if each.task.shard == shard):
-            image = await asyncio.to_thread(_encoded, images[each.at], "JPEG")
-            photo = Photo(user=each.task.user, image=image, label=each.label, before=each.before, after=each.after)
-            photos[each] = photo
-            if each is step:
+        for example in shown:
+            if example.task.shard != shard:
+                continue
+            photos[example] = await asyncio.to_thread(_photo, images, example)
+            if example is trained:
                 manifest = await read_document(bus, spec.artifacts, ArtifactManifest)
-                batch = await asyncio.to_thread(_batch, images, each, spec, manifest.images)
+                batch = await asyncio.to_thread(_batch, images, example, spec, manifest.images)
                 correction = Correction(
-                    photo=photo, copies=spec.augmentations, is_thinned=spec.corrections == "fast", images=batch
+                    photo=photos[example],
+                    copies=spec.augmentations,
+                    is_thinned=spec.corrections == "fast",
+                    images=batch,
                 )
-    filled = tuple(
-        PhotoGroup(outcome=outcome, count=len(group), photos=tuple(filter(None, map(photos.get, group[:MAX_PHOTOS]))))
-        for outcome, group in groups.items()
-    )
-    return Photos(round=number, total=len(examples), groups=filled, correction=correction)
+
+    filled = []
+    for outcome, group in groups.items():
+        available = tuple(photos[example] for example in group[:MAX_PHOTOS] if example in photos)
+        filled.append(PhotoGroup(outcome=outcome, count=len(group), photos=available))
+    return Photos(round=number, total=len(examples), groups=tuple(filled), correction=correction)
+
+
+def _photo(images: NDArray[np.uint8], example: Compared) -> Photo:
+    image = _encoded(images[example.at], "JPEG")
+    return Photo(user=example.task.user, image=image, label=example.label, before=example.before, after=example.after)
+
+
+def _first_trained(shown: Sequence[Compared], before: Predictions, spec: TaskSpec) -> Compared | None:
+    """Return the first photo that the base model has missed, and that its client has trained with all copies."""
+    for example in shown:
+        if example.outcome != "lost" and _has_trained_copies(example, before, spec):
+            return example
+    return None
 
 
 def _has_trained_copies(example: Compared, before: Predictions, spec: TaskSpec) -> bool:
@@ -160,12 +200,14 @@ def _batch(images: NDArray[np.uint8], example: Compared, spec: TaskSpec, model: 
     """Return the images of a training step. The clients' own code makes them, so that they cannot differ."""
     made = next(ImageClassification(model).batches(images, [example.at], example.task, spec)).made
     inputs = made.make() if isinstance(made, Copies) else made
-    copies = np.rint(255 * (inputs[: MAX_BATCH - 1].transpose(0, 2, 3, 1) * model.std + model.mean)).astype(np.uint8)
+    channels_last = inputs[: MAX_BATCH - 1].transpose(0, 2, 3, 1)
+    copies = np.rint(255 * (channels_last * model.std + model.mean)).astype(np.uint8)
     return tuple(_encoded(image, "PNG") for image in (images[example.at], *copies))
 
 
 def _encoded(pixels: NDArray[np.uint8], form: str) -> str:
-    image, file = Image.fromarray(pixels[..., :3] if pixels.shape[2] >= 3 else pixels[..., 0]), io.BytesIO()
+    image = Image.fromarray(pixels[..., :3] if pixels.shape[2] >= 3 else pixels[..., 0])
+    file = io.BytesIO()
     image.thumbnail((MAX_SIDE, MAX_SIDE))
     # The page enlarges small images, and with them the errors of the compression.
     image.save(file, form, quality=85 if max(image.size) > MAX_SIDE // 2 else 100)

@@ -1,4 +1,8 @@
-"""Pool the evaluations of real users into that of a model, for the evaluator, for simulations and for replays."""
+"""Pool the sites' evaluations of a model into one, for the evaluator, for simulations and for replays.
+
+Each site scores the model on its own held-out examples and sends sums, such as a confusion matrix. Their total gives
+the scores of all examples together. A site that trains with its own code sends only means, such as its loss.
+"""
 
 from __future__ import annotations
 
@@ -40,23 +44,46 @@ async def pooled_evaluation(
     Raises:
         ObjectMissingError, ObjectCorruptError: a user's sums are lost.
     """
-    run, config, number, model = started.run, started.config, answers[0].round, answers[0].model
-    base, updated = (PooledSums(scored_classes(config.kind, classes)) for _ in range(2))
-    for pool, events, which in ((updated, answers, ""), (base, of_base, " of the base model")):
-        ordered = sorted(events, key=lambda event: event.user)
-        for ref in filter(None, (event.sums for event in ordered)):
-            pool.add(UserSums.model_validate_json(await objects.get(ref)))
-        if not (pool.examples or (pool is base and _has_only_later_scores(of_base))):
-            why = "; ".join(f"{event.user}: {PROBLEMS[event.problem]}" for event in ordered if event.problem)
-            return EvaluationFailed(run=run, round=number, model=model, reason=f"no scores{which}: {why}"[:500])
+    run = started.run
+    config = started.config
+    number = answers[0].round
+    model = answers[0].model
+    updated = await _pool(objects, scored_classes(config.kind, classes), answers)
+    if not updated.examples:
+        return _failure(answers[0], "no scores", answers)
+    base = await _pool(objects, scored_classes(config.kind, classes), of_base)
+    if not base.examples and not _has_only_later_scores(of_base):
+        return _failure(answers[0], "no scores of the base model", of_base)
+
     users = tuple(sorted(event.user for event in answers if event.sums))
-    if (before := base.scores()) and (after := updated.scores()):
+    before = base.scores()
+    after = updated.scores() if before else None
+    if before and after:
         details = await put_document(objects, details_of(classes, before, after))
         event = evaluation_of(run, number, model, before, after, details, best_by=config.best_by, classes=classes)
         event = event.model_copy(update={"users": users, "updated": with_training(event.updated, updated.training)})
     else:
         event = evaluation_of_means(started, number, model, base, updated, users)
     return event.model_copy(update={"calibration": pooled_calibration(updated.calibration)}) if config.fit else event
+
+
+def _by_user(events: Sequence[UserEvaluated]) -> list[UserEvaluated]:
+    """Sort the events, so that no sum or text depends on the order of their arrival."""
+    return sorted(events, key=lambda event: event.user)
+
+
+async def _pool(objects: Objects, classes: int, events: Sequence[UserEvaluated]) -> PooledSums:
+    pool = PooledSums(classes)
+    for event in _by_user(events):
+        if event.sums:
+            pool.add(UserSums.model_validate_json(await objects.get(event.sums)))
+    return pool
+
+
+def _failure(answer: UserEvaluated, lack: str, events: Sequence[UserEvaluated]) -> EvaluationFailed:
+    """Return the failure of the evaluation that ``answer`` belongs to, with the problem of each of these events."""
+    why = "; ".join(f"{event.user}: {PROBLEMS[event.problem]}" for event in _by_user(events) if event.problem)
+    return EvaluationFailed(run=answer.run, round=answer.round, model=answer.model, reason=f"{lack}: {why}"[:500])
 
 
 def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:
@@ -68,7 +95,8 @@ def evaluation_of_means(
     started: RunStarted, number: int, model: str, base: PooledSums, updated: PooledSums, users: tuple[str, ...] = ()
 ) -> ModelEvaluated:
     """Return the evaluation of a round from the means that own code has reported, at these sites or in a simulation."""
-    base_score, score = base.score(), updated.score()
+    base_score = base.score()
+    score = updated.score()
     return ModelEvaluated(
         run=started.run,
         round=number,

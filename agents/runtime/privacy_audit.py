@@ -1,5 +1,8 @@
 """Read what a privacy audit needs from a bus or a recording, and keep real people's examples out of it.
 
+The audit tries to rebuild a user's images from three *sources*: the user's upload, the sum of the round, and that sum
+with noise. Held-out images serve as *strangers*, which show how similar a picture can be by chance.
+
 The audit attacks only simulated users, whose images are on the bus anyway. A sum can also contain updates from edge
 sites, or from clients with own examples. In a plain run, the audit leaves those updates out of its sums. A protected
 run records only the whole sum, and masked updates do not reveal whether a client used own examples. So the audit shows
@@ -13,6 +16,7 @@ import hashlib
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -60,9 +64,13 @@ MAX_IMAGE_BYTES = 128 << 20
 """Largest object with images that an audit reads."""
 MAX_SUM_BYTES = 512 << 20
 """Most bytes of updates that an audit adds up, as 64-bit integers. It has one update in memory at a time."""
-MAX_SCORED_IMAGES, MAX_SCORED_VALUES = 1_000, 8_000_000
-"""Most images of the user that are scored, and most pixel values in them. The same limits hold for strangers."""
-_SUM_TITLE, _NOISY_SUM_TITLE = "From the sum of the round", "From the sum with noise"
+MAX_SCORED_IMAGES = 1_000
+"""Most images of the user that are scored, and most images of strangers."""
+MAX_SCORED_VALUES = 8_000_000
+"""Most pixel values in either set of images."""
+_ONLY_SIMULATED_HINT = "the audit attacks only simulated users"
+_SUM_TITLE = "From the sum of the round"
+_NOISY_SUM_TITLE = "From the sum with noise"
 
 
 class AuditRefusedError(FedbusError):
@@ -99,6 +107,33 @@ async def audit_user(
         UpdateUnknownError: the round has no model, or no update of the user.
         ObjectMissingError: updates or examples were not recorded, or have been deleted.
     """
+    _check_run(started, noise)
+    manifest = await read_document(bus, started.artifacts, ArtifactManifest)
+    _check_model(manifest)
+    dataset = await asyncio.to_thread(RunDataset.model_validate_json, await bus.objects.get(started.dataset))
+    at_edges = {member.user for member in dataset.users if member.examples.edge}
+    if user in at_edges:
+        raise AuditRefusedError(
+            f"{user} is a user of an edge site, whose examples stay there", hint=_ONLY_SIMULATED_HINT
+        )
+    if user is not None and all(member.user != user for member in dataset.users):
+        names = f"{dataset.users[0].user} to {dataset.users[-1].user}"
+        raise UpdateUnknownError(f"{started.run} has no user {user!r}", hint=f"its users are {names}")
+    state = await _published_round(bus, started, user, number)
+    simulated = {}
+    for name, pending in state.accepted().items():
+        if name not in at_edges and not pending.update.metrics.own_examples:
+            simulated[name] = pending.update
+    user = user or next(iter(simulated), None)
+    if user is None or user not in simulated:
+        message = f"{user or 'every user'} trained on own examples or with an own function in round {state.round}"
+        raise AuditRefusedError(message, hint=_ONLY_SIMULATED_HINT)
+    reader = _Reader(bus, started, manifest, state, simulated[user], list(simulated.values()))
+    evidence = await reader.evidence(on_server(dataset.held_out), DEFAULT_NOISE if noise is None else noise)
+    return await asyncio.to_thread(audit_of, evidence)
+
+
+def _check_run(started: RunStarted, noise: float | None) -> None:
     if not contents_of(started).labels:
         raise AuditRefusedError(f"the users of {started.run} keep their examples", hint=_ONLY_SIMULATED_HINT)
     if noise is not None and started.config.protection is not None:
@@ -113,30 +148,6 @@ async def audit_user(
             f"the audit rebuilds only images from a model's graph, and {started.run} has none",
             hint="that proves nothing: sums and updates can reveal the rows of a table too",
         )
-    manifest = await read_document(bus, started.artifacts, ArtifactManifest)
-    _check_model(manifest)
-    dataset = await asyncio.to_thread(RunDataset.model_validate_json, await bus.objects.get(started.dataset))
-    at_edges = {each.user for each in dataset.users if each.examples.edge}
-    if user in at_edges:
-        raise AuditRefusedError(
-            f"{user} is a user of an edge site, whose examples stay there", hint=_ONLY_SIMULATED_HINT
-        )
-    if user is not None and all(each.user != user for each in dataset.users):
-        names = f"{dataset.users[0].user} to {dataset.users[-1].user}"
-        raise UpdateUnknownError(f"{started.run} has no user {user!r}", hint=f"its users are {names}")
-    state = await _published_round(bus, started, user, number)
-    updates = {name: each.update for name, each in state.accepted().items()}
-    simulated = {name: each for name, each in updates.items() if not (name in at_edges or each.metrics.own_examples)}
-    user = user or next(iter(simulated), None)
-    if user is None or user not in simulated:
-        message = f"{user or 'every user'} trained on own examples or with an own function in round {state.round}"
-        raise AuditRefusedError(message, hint=_ONLY_SIMULATED_HINT)
-    reader = _Reader(bus, started, manifest, state, updates[user], list(simulated.values()))
-    evidence = await reader.evidence(on_server(dataset.held_out), DEFAULT_NOISE if noise is None else noise)
-    return await asyncio.to_thread(audit_of, evidence)
-
-
-_ONLY_SIMULATED_HINT = "the audit attacks only simulated users"
 
 
 def _check_model(manifest: ArtifactManifest) -> None:
@@ -154,7 +165,9 @@ def _check_model(manifest: ArtifactManifest) -> None:
 
 async def _published_round(bus: EventBus, started: RunStarted, user: str | None, number: int | None) -> RoundState:
     """Return round ``number``, or else the first round whose model contains an update of the user."""
-    run, view, after = started.run, RunView(started.run), 0
+    run = started.run
+    view = RunView(started.run)
+    after = 0
     if number is not None:
         if await bus.find(filter_of(ModelPublished, run=run, round=str(number))) is None:
             raise UpdateUnknownError(f"{run} has no model of round {number}", hint="choose a finished round, from 1")
@@ -169,11 +182,13 @@ async def _published_round(bus: EventBus, started: RunStarted, user: str | None,
         async for stored in items:
             if not isinstance(stored, Stored) or not view.fold(stored):
                 continue
-            if (read := read + 1) > MAX_EVENTS:
+            read += 1
+            if read > MAX_EVENTS:
                 raise AuditRefusedError(
                     f"the audit reads at most {MAX_EVENTS:,} events", hint="name a round, or use a run with fewer users"
                 )
-            if isinstance(data := stored.event.data, ModelPublished) and number in (None, data.round):
+            data = stored.event.data
+            if isinstance(data, ModelPublished) and number in (None, data.round):
                 state = view.rounds[data.round].rules
                 if user is None or user in state.counted:
                     return state
@@ -182,6 +197,15 @@ async def _published_round(bus: EventBus, started: RunStarted, user: str | None,
     where = f"no model of {run} contains an update" if number is None else f"round {number} has no update"
     hint = "choose another user, or wait for a model" if number is None else "omit --round for the user's first round"
     raise UpdateUnknownError(f"{where} of {user or 'any user'}", hint=hint)
+
+
+class _Sums(NamedTuple):
+    """The round's sum without and with noise, the run's protection in words, and notes for the reader."""
+
+    total: Source
+    noisy: Source
+    protection: str
+    notes: list[str]
 
 
 @dataclass(frozen=True)
@@ -202,25 +226,27 @@ class _Reader:
 
     async def evidence(self, held_out: Ref, noise: float) -> Evidence:
         """Return the user's images, those of strangers, and the values to attack."""
-        started, update = self.started, self.update
+        started = self.started
+        update = self.update
         stored = await self.bus.find(filter_of(TaskAssigned, run=update.run, round=str(update.round), user=update.user))
         assert stored is not None, "an update counts only after its task"
         task = stored.event.data
         assert isinstance(task, TaskAssigned)
-        spec, images = await read_document(self.bus, task.spec, TaskSpec), await self._images(on_server(task.shard))
+        spec = await read_document(self.bus, task.spec, TaskSpec)
+        images = await self._images(on_server(task.shard))
         most = max(2, min(MAX_SCORED_IMAGES, MAX_SCORED_VALUES // images[0].size))
-        labels = {at: label for at, label in enumerate(task.labels) if label is not None}
+        labels = {index: label for index, label in enumerate(task.labels) if label is not None}
         scored = list(labels)[:most]
         if not scored:
             raise AuditRefusedError(f"{update.user} has no labelled images", hint="choose another user")
         upload = await asyncio.to_thread(self._decoded, update, await self._object(update.update))
         is_protected = started.config.protection is not None
         if is_protected:
-            own = Source("From the masked upload", "recorded", upload)
-            (total, noisy), protection, notes = await self._recorded_sums()
+            single = Source("From the masked upload", "recorded", upload)
+            total, noisy, protection, notes = await self._recorded_sums()
         else:
-            own = Source("From the plain update", "recorded", upload)
-            (total, noisy), protection, notes = await self._computed_sums(noise)
+            single = Source("From the plain update", "recorded", upload)
+            total, noisy, protection, notes = await self._computed_sums(noise)
         if noisy.values is not None and self._noise_share(noise) > WARNED_NOISE_SHARE:
             notes.append("With so few users, this noise also hinders the model's learning. More users would help.")
         if len(scored) < len(labels):
@@ -238,20 +264,20 @@ class _Reader:
             user=update.user,
             is_protected=is_protected,
             manifest=self.manifest,
-            sources=(own, total, noisy),
+            sources=(single, total, noisy),
             images=images[scored],
-            labels=[labels[at] for at in scored],
+            labels=[labels[index] for index in scored],
             strangers=(await self._images(held_out))[:most].copy(),
             rates=spec.learning_rate * math.ceil(update.metrics.trained_images / per_step),
             settings=[("user", training), ("protection", protection)],
             notes=notes,
         )
 
-    async def _computed_sums(self, noise: float) -> tuple[tuple[Source, Source], str, list[str]]:
-        """Return the sums that a protected run with one helper would reveal, the protection in words, and notes."""
+    async def _computed_sums(self, noise: float) -> _Sums:
+        """Return the sums that a protected run with one helper would reveal."""
         clip_norm = min(max(self.started.config.clip_norm or DEFAULT_CLIP_NORM, MIN_CLIP_NORM), MAX_CLIP_NORM)
         if (skipped := self._skipped_sums()) is not None:
-            return skipped, "off", []
+            return _Sums(*skipped, "off", [])
         total = np.zeros(self.manifest.trainable_count, np.int64)
 
         def add(update: UpdateSubmitted, data: bytes) -> None:
@@ -273,16 +299,17 @@ class _Reader:
             Source(_SUM_TITLE, f"computed: {updates}, no noise", total / 2.0**FRACTION_BITS),
             Source(_NOISY_SUM_TITLE, f"computed: {updates}, noise {noise:g}", (total + drawn) / 2.0**FRACTION_BITS),
         )
-        return sums, "off", notes
+        return _Sums(*sums, "off", notes)
 
-    async def _recorded_sums(self) -> tuple[tuple[Source, Source], str, list[str]]:
-        """Return the sum that the aggregator unmasked, the protection in words, and notes."""
+    async def _recorded_sums(self) -> _Sums:
+        """Return the sum that the aggregator has unmasked."""
         state = self.state
         assert state.plan is not None
         assert state.answers is not None
         assert state.published is not None
         assert state.published.privacy is not None
-        privacy, helpers = state.published.privacy, state.answers.spec.helpers
+        privacy = state.published.privacy
+        helpers = state.answers.spec.helpers
         protection = f"on: masks, noise {privacy.noise:.3g}, norm {privacy.clip_norm:.3g}, helper {', '.join(helpers)}"
         notes = []
         if self.started.simulated is not None:
@@ -290,8 +317,9 @@ class _Reader:
         elif helpers == (OWN_HELPER,):
             notes.append("The only helper is the operator's, so the operator can unmask updates. This attack does not.")
         if (skipped := self._skipped_sums()) is not None:
-            return skipped, protection, notes
-        updates, masked = [each.update for each in state.counted.values()], MaskedSum(self.started, state.plan)
+            return _Sums(*skipped, protection, notes)
+        updates = [pending.update for pending in state.counted.values()]
+        masked = MaskedSum(self.started, state.plan)
         for update in updates:
             await asyncio.to_thread(masked.add, await self._object(update.update))
         masks = [await self._object(answer.sum) for answer in state.answers.sums.values()]
@@ -308,7 +336,7 @@ class _Reader:
                 Source(_SUM_TITLE, f"{origin}no noise", total, is_withheld),
                 Source(_NOISY_SUM_TITLE, "this run adds no noise"),
             )
-        return sums, protection, notes
+        return _Sums(*sums, protection, notes)
 
     def _noise_share(self, noise: float) -> float:
         """Return the ``noise_share`` of the run. A plain run is taken as protected with this noise."""

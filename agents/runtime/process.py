@@ -21,9 +21,10 @@ from typing import NoReturn
 from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.agents.runtime.connection import BrokerDiscovery
 from fedbus.agents.runtime.crash_points import check_crash_points
+from fedbus.agents.runtime.environment_checks import warn_of_misspelled, wrong_setting
 from fedbus.agents.runtime.heartbeats import STORAGE, heartbeat_values
 from fedbus.agents.runtime.metric_values import collect_sources
-from fedbus.agents.runtime.settings import MetricsSettings, ProcessSettings, warn_of_misspelled, wrong_setting
+from fedbus.agents.runtime.settings import MetricsSettings, ProcessSettings
 from fedbus.agents.runtime.storage import storage_problem
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
@@ -112,7 +113,8 @@ async def run_agent(
         PortTakenError: another program listens on ``FEDBUS_METRICS_PORT``.
         HostUnusableError: ``FEDBUS_METRICS_HOST`` is not an address of this machine.
     """
-    stop, connected = asyncio.Event(), asyncio.Event()
+    stop = asyncio.Event()
+    connected = asyncio.Event()
 
     async def serve() -> None:
         async with (
@@ -126,7 +128,8 @@ async def run_agent(
                 await body(bus, stop)
 
     with set_by_signals(stop, gone_s=gone_s):
-        serving, stopping = asyncio.create_task(serve()), asyncio.create_task(stop.wait())
+        serving = asyncio.create_task(serve())
+        stopping = asyncio.create_task(stop.wait())
         try:
             await asyncio.wait({serving, stopping}, return_when=asyncio.FIRST_COMPLETED)
             if not serving.done() and connected.is_set():
@@ -162,10 +165,12 @@ async def _send_heartbeats(bus: Bus, role: str) -> None:
         from fedbus.agents.runtime.location import Location
 
         # All agents of an edge site log in with the role ``site``, and the broker accepts no other role from them.
-        role, process = EDGE, f"{Location.here().edge}-{process}"
+        role = EDGE
+        process = f"{Location.here().edge}-{process}"
     started = time.monotonic()
     while True:
-        now, statistics = datetime.now(UTC), bus.statistics()
+        now = datetime.now(UTC)
+        statistics = bus.statistics()
         state: dict[str, int | float | str] = {"published": statistics.published, "losses": statistics.losses}
         state |= heartbeat_values()
         if problem := storage_problem(bus):

@@ -1,4 +1,6 @@
-"""Decide which objects a run without a last round keeps.
+"""Decide which objects a run without a last round keeps, so that its store does not grow for ever.
+
+It keeps everything of its latest rounds, and of older rounds fewer and fewer models. Objects are named by their digest.
 
 The answer follows from the run's events alone. So the garbage collector, recordings and replays agree on it, whether or
 not anything was deleted yet.
@@ -105,16 +107,20 @@ class Retention:
 
 def expired_in(events: Iterable[Payload]) -> set[str]:
     """Return the digests that the events of a run name, but that it no longer keeps."""
-    retention, forever = Retention(spare_rounds=0), set[str]()
+    retention = Retention(spare_rounds=0)
+    forever = set[str]()
     for data in events:
         if isinstance(data, RunStarted) and not data.config.is_endless:
             break
-        if not retention.take(data, digests := [reference.ref.sha256 for reference in references(data)]):
+        digests = [reference.ref.sha256 for reference in references(data)]
+        if not retention.take(data, digests):
             forever.update(digests)
     return retention.released - retention.kept() - forever
 
 
 def first_kept_round(started: RunStarted, events: Iterable[Stored]) -> int:
     """Return the first round from which a run keeps all objects."""
-    plans = (data.round for stored in events if isinstance(data := stored.event.data, RoundPlanned))
-    return max(1, max(plans, default=0) - KEPT_ROUNDS) if started.config.is_endless else 1
+    if not started.config.is_endless:
+        return 1
+    planned = (stored.event.data.round for stored in events if isinstance(stored.event.data, RoundPlanned))
+    return max(1, max(planned, default=0) - KEPT_ROUNDS)

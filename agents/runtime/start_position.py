@@ -45,7 +45,9 @@ def start_position_of(events: Iterable[Stored], checkpoint: OpenRunsCheckpoint |
     """
     ordered = sorted(events, key=lambda stored: stored.sequence)
     opened = {run.run: run.sequence for run in checkpoint.open} if checkpoint is not None else {}
-    last = ordered[-1].sequence if ordered else checkpoint.sequence if checkpoint is not None else 0
+    last = checkpoint.sequence if checkpoint is not None else 0
+    if ordered:
+        last = ordered[-1].sequence
     for stored in ordered:
         match stored.event.data:
             case RunStarted() as data:
@@ -66,7 +68,9 @@ async def find_start_position(bus: EventBus) -> StartPosition:
     events = [stored async for stored in run_boundaries(bus, after=begin)]
     # An event that the broker has lost may have been the start of a run, so reading must begin before it.
     lost = min((sequence for sequence in bus.unreadable if sequence > begin), default=None)
-    return start_position_of((stored for stored in events if lost is None or stored.sequence < lost), checkpoint)
+    if lost is not None:
+        events = [stored for stored in events if stored.sequence < lost]
+    return start_position_of(events, checkpoint)
 
 
 def run_boundaries(

@@ -1,4 +1,8 @@
-"""Decide what becomes of each event after sites were withdrawn and runs deleted."""
+"""Decide what becomes of each event after sites were withdrawn and runs deleted.
+
+An event has one of three fates. It is *kept* with its objects, it is *erased*, or it is *released*: the event stays,
+but no longer keeps the objects that it refers to.
+"""
 
 from __future__ import annotations
 
@@ -67,13 +71,16 @@ class Fates:
         _, run, *tokens = subject.split(".")
         if run in self._deleted:
             return Fate.RELEASED if isinstance(data, _OUTLAST_A_RUN) else Fate.ERASED
-        if not (sites := self._withdrawn.get(run)):
+        sites = self._withdrawn.get(run)
+        if not sites:
             return Fate.KEPT
         if data is None:
             return Fate.KEPT if sites.isdisjoint(tokens) else Fate.ERASED
         if described_site(data) in sites or self._pools_only(sites, data):
             return Fate.ERASED
-        return Fate.RELEASED if run in self._without_updates and isinstance(data, _PARTS_OF_A_MODEL) else Fate.KEPT
+        if run in self._without_updates and isinstance(data, _PARTS_OF_A_MODEL):
+            return Fate.RELEASED
+        return Fate.KEPT
 
     def released_by(self, data: Payload) -> list[str]:
         """Return the server state that a kept event loses. With class sums, it contains the updates themselves."""

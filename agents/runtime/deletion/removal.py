@@ -1,4 +1,8 @@
-"""Carry out the withdrawal of a site and the deletion of a run. Both are safe to repeat."""
+"""Erase data from the broker for good, when the operator withdraws a site or deletes a run.
+
+Both first publish an event that says so. ``Fates`` derives from these events what has to go, and an ``Eraser`` removes
+it. So an interrupted command is safe to repeat.
+"""
 
 from __future__ import annotations
 
@@ -51,10 +55,14 @@ async def runs_with_data_of(bus: Bus, site: str) -> list[str]:
     """Return the runs to which the site has sent more than a refusal, oldest first."""
     events = stored_events(bus, [filter_of(kind, user=site) for kind in EVENTS_OF_SITES])
     runs = {stored.event.data.run async for stored in events if described_site(stored.event.data)}
-    # A user of a run with data on the server can have the same name.
-    starts = [stored.event.data for stored in await events_so_far(bus, "*", RunStarted)]
-    naming = [data.run for data in starts if isinstance(data, RunStarted) and site in data.config.sites]
-    return [run for run in naming if run in runs and not await is_deleted(bus, run)]
+    with_data = []
+    for stored in await events_so_far(bus, "*", RunStarted):
+        started = stored.event.data
+        # A user of a run with data on the server can have the same name as the site.
+        names_site = isinstance(started, RunStarted) and site in started.config.sites
+        if names_site and started.run in runs and not await is_deleted(bus, started.run):
+            with_data.append(started.run)
+    return with_data
 
 
 async def check_withdrawal(bus: Bus, site: str) -> None:
@@ -76,7 +84,8 @@ async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
     eraser = await _eraser(bus, f"the site {site} was withdrawn", progress)
     now = await bus.objects.bucket.now()
     without_event = await eraser.survey()
-    in_use = {state.summary.sha256 for state in await site_states(bus) if state.summary and state.site != site}
+    other_sites = [state for state in await site_states(bus) if state.site != site]
+    in_use = {state.summary.sha256 for state in other_sites if state.summary}
     strays = Strays(bus.objects, now, in_use, has_open_runs=bool(await open_runs(bus)))
     await strays.erase(without_event, eraser)
     await eraser.erase()
@@ -85,6 +94,7 @@ async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
 
 
 async def _shut_out(bus: Bus, site: str) -> None:
+    """Revoke the site's tokens, and wait until every gateway has learned that."""
     now = datetime.now(UTC)
     records = [record for record in await bus.tokens.all() if record.site == site]
     for record in records:

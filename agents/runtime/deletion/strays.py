@@ -1,6 +1,6 @@
 """Erase what a site may have sent, although no event names it: summaries, repeated updates and interrupted uploads.
 
-Nothing tells whose such an object is, in the store of any version. So all of them go, unless they are still in use.
+The store does not record who has sent such an object. So all of them are erased, unless they are still in use.
 """
 
 from __future__ import annotations
@@ -63,6 +63,8 @@ class Strays:
         return isinstance(content, dict) and content.keys() >= _KEYS_OF_A_SUMMARY
 
     def _is_due(self, upload: str, stored_at: datetime) -> bool:
+        """Return whether to erase an upload now. Count it as postponed if it may still get its event."""
+        # The name of an upload begins with the role that has stored it.
         role, _, _ = upload.rpartition(".")
         if role and role not in _WRITERS:
             return False

@@ -186,10 +186,10 @@ def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLa
     if shape is None or not any("prefix" in role for role in files):
         return None
     # The file of the layers may refer to weights in another one.
-    parts = [
-        choice.name,
-        *(file.sha256 for role, file in sorted(files.items()) if "prefix" in role or role == "weights"),
-    ]
+    parts = [choice.name]
+    for role, file in sorted(files.items()):
+        if "prefix" in role or role == "weights":
+            parts.append(file.sha256)
     return FrozenLayers(hashlib.sha256(" ".join(parts).encode()).digest(), shape, shared_features())
 
 

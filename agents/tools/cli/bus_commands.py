@@ -18,7 +18,7 @@ from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.run_control.removals import restore_warning
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.settings import variable

@@ -24,7 +24,7 @@ from fedbus.agents.runtime.connection import (
     InstanceInfo,
     read_connection,
 )
-from fedbus.agents.runtime.machine import uses_proxy
+from fedbus.agents.runtime.network import uses_proxy
 from fedbus.agents.runtime.settings import variable
 
 RETRY_S = 0.5

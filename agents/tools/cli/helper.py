@@ -22,7 +22,7 @@ from fedbus.agents.helper.settings import HelperSettings
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import DEFAULT_STORE, HELPERS, read_connection
 from fedbus.agents.runtime.crash_points import check_crash_points
-from fedbus.agents.runtime.machine import is_this_machine
+from fedbus.agents.runtime.network import is_this_machine
 from fedbus.agents.runtime.settings import ProcessSettings, variable
 from fedbus.agents.tools.cli.gateway_address import Gateway, find_gateway
 from fedbus.bus.process.logs import configure

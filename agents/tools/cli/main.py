@@ -184,7 +184,7 @@ def main() -> None:
         sys.exit(1)
     except ValueError as error:
         # Import it here, because it loads pydantic, which some commands do not need.
-        from fedbus.agents.runtime.settings import wrong_setting
+        from fedbus.agents.runtime.environment_checks import wrong_setting
 
         invalid = wrong_setting(error)
         if invalid is None:
@@ -208,7 +208,7 @@ def _check_variables() -> None:
     variables = {name for name in os.environ if name.upper().startswith(("FEDBUS_", "NATS_"))}
     if "_FEDBUS_COMPLETE" in os.environ or variables <= LOGIN_VARIABLES:
         return
-    from fedbus.agents.runtime.settings import warn_of_misspelled
+    from fedbus.agents.runtime.environment_checks import warn_of_misspelled
 
     warn_of_misspelled(lambda line: print_notice(f"fedbus: {line}"))
 

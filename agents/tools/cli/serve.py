@@ -27,7 +27,7 @@ from fedbus.agents.runtime.connection import (
     shared_connection,
 )
 from fedbus.agents.runtime.location import SEEN_BY_EDGES
-from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.bus_commands import warn_of_restore
 from fedbus.agents.tools.cli.console import console, print_notice

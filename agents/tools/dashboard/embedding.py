@@ -18,7 +18,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.embed_code import PAGE_CLIENTS, embed_code
 from fedbus.agents.gateway.origins import page_origin
 from fedbus.agents.gateway.request_body import Body, InvalidRequestError, read_body
-from fedbus.agents.runtime.machine import is_loopback
+from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.run_control.accountability import store_token
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.dashboard.run_control import RunControl

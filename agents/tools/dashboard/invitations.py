@@ -16,7 +16,7 @@ from starlette.responses import JSONResponse, Response
 from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.request_body import Body, InvalidRequestError, read_body
-from fedbus.agents.runtime.machine import is_loopback, network_addresses
+from fedbus.agents.runtime.network import is_loopback, network_addresses
 from fedbus.agents.runtime.run_control.accountability import store_token
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.bus.schemas.tokens import TokenLimits, new_token

@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from fedbus.agents.runtime.machine import is_this_machine
+from fedbus.agents.runtime.network import is_this_machine
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped, without_login
 from fedbus.data.wording import short

@@ -24,7 +24,7 @@ from fedbus.agents.core.client_protocol.rate_limits import Failures
 from fedbus.agents.gateway.access import GRANT, address_of, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.request_body import Handler, read_body, read_bytes, reporting_errors
-from fedbus.agents.runtime.machine import network_addresses
+from fedbus.agents.runtime.network import network_addresses
 from fedbus.agents.tools.lesson import messages
 from fedbus.agents.tools.lesson.classroom import LessonError
 from fedbus.agents.tools.lesson.messages import MAX_PHOTO_BYTES, POLL_S, PhoneView, TeacherView

@@ -21,7 +21,7 @@ from pathlib import Path
 from urllib.parse import urlencode, urlsplit
 
 from fedbus.agents.runtime.bundled_files import PAGE
-from fedbus.agents.runtime.machine import is_this_machine
+from fedbus.agents.runtime.network import is_this_machine
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.processes import Command, last_line
 from fedbus.agents.tools.system.settings import SystemSettings

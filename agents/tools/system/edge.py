@@ -14,8 +14,9 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from fedbus.agents.runtime.connection import InstanceInfo
+from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.location import read_edge
-from fedbus.agents.runtime.settings import SiteSettings, check_environment, variable
+from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.agents.tools.system.local_system import System, gateway_environment, keep_broker
 from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.broker.leaf import hub_urls

@@ -22,7 +22,8 @@ from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import GATEWAY_FILE, HELPERS, InstanceInfo
-from fedbus.agents.runtime.settings import MetricsSettings, check_environment
+from fedbus.agents.runtime.environment_checks import check_environment
+from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.brokers import keep_broker as keep_broker  # MOVED
 from fedbus.agents.tools.system.brokers import running_brokers

@@ -6,12 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from fedbus.agents.aggregator.service import (
-    MAX_BATCH_BYTES,
-    MAX_BATCH_UPDATES,
-    batches,
-    fetch_in_order,
-)
+from fedbus.agents.aggregator.update_fetcher import MAX_BATCH_BYTES, MAX_BATCH_UPDATES, batches, fetch_in_order
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.runtime.driver import FetchedUpdate
 from fedbus.bus.client import Bus

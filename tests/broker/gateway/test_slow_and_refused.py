@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from fedbus.agents.core.client_protocol import runs, task_deadlines
+from fedbus.agents.core.client_protocol import declined_tasks, runs
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ErrorMessage,
@@ -106,8 +106,8 @@ async def test_a_task_that_all_clients_decline_is_abandoned_and_fails_the_round_
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, rejected: bool
 ) -> None:
     """The same applies if the run rejects every update. That does not ban the clients."""
-    monkeypatch.setattr(task_deadlines, "FIRST_DELAY_S", 0.05)
-    monkeypatch.setattr(task_deadlines, "MIN_OPEN_S", 0.0)
+    monkeypatch.setattr(declined_tasks, "FIRST_DELAY_S", 0.05)
+    monkeypatch.setattr(declined_tasks, "MIN_OPEN_S", 0.0)
     reason = "NaN" if rejected else "unknown encoding int4"
     async with (
         serving(bus, tmp_path, max_rejections=1) as gateway,
@@ -140,7 +140,7 @@ async def test_a_task_that_all_clients_decline_is_abandoned_and_fails_the_round_
             for task in both:
                 task.cancel()
             await asyncio.gather(*both, return_exceptions=True)
-        assert declined == task_deadlines.MIN_DECLINES
+        assert declined == declined_tasks.MIN_DECLINES
         *before, last = await gateway.events(UpdateRejected)
         assert [event.code for event in before] == ["nonfinite"] * runs.MAX_REJECTIONS * rejected
         assert (last.code, last.user) == ("refused", "u0")
@@ -155,7 +155,7 @@ async def test_a_client_that_declines_everything_under_many_names_takes_no_task_
     await gateway.assign("u0", "u1")
     async with talking(gateway, "works") as works:
         held = await works.task()
-        for number in range(2 * task_deadlines.MIN_DECLINES):
+        for number in range(2 * declined_tasks.MIN_DECLINES):
             async with talking(gateway, f"declines-{number}") as bad:
                 await bad.send(TaskFailed(lease=(await bad.task()).lease, reason="no"))
         assert isinstance(await works.upload(held.lease, update()), UploadAccepted)
@@ -166,7 +166,7 @@ async def test_a_client_that_declines_everything_under_many_names_takes_no_task_
 async def test_a_token_at_one_address_is_banned_after_many_rejections_and_few_of_them_are_published(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(task_deadlines, "OTHERS_DELAY_S", 0.01)
+    monkeypatch.setattr(declined_tasks, "OTHERS_DELAY_S", 0.01)
     async with (
         serving(bus, tmp_path, join_token="secret", max_address_rejections=12) as gateway,
         talking(gateway, "works", token="secret") as works,

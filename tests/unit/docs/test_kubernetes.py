@@ -12,7 +12,8 @@ import kubernetes_validate
 import pytest
 import yaml
 
-from fedbus.agents.runtime.settings import settings_classes, variables
+from fedbus.agents.runtime.environment_checks import settings_classes
+from fedbus.agents.runtime.settings import variables
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.schemas.payload import roles
 

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 from pydantic_settings import BaseSettings
 
-from fedbus.agents.runtime.settings import settings_classes, variable, variables
+from fedbus.agents.runtime.environment_checks import settings_classes
+from fedbus.agents.runtime.settings import variable, variables
 
 ROOT = Path(__file__).parents[3]
 ROWS = {

@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.labels.errors import ApiKeyUnusableError
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.settings import wrong_setting
+from fedbus.agents.runtime.environment_checks import wrong_setting
 
 
 def test_an_empty_variable_counts_as_not_set(monkeypatch: pytest.MonkeyPatch) -> None:

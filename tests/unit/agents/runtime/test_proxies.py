@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.runtime.machine import is_this_machine, uses_proxy, websocket_proxy
+from fedbus.agents.runtime.network import is_this_machine, uses_proxy, websocket_proxy
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,9 @@ import pytest
 
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime import settings as module
-from fedbus.agents.runtime.settings import SettingsError, check_environment, variables, warn_of_misspelled
-from fedbus.agents.runtime.settings import settings_classes as classes
+from fedbus.agents.runtime.environment_checks import check_environment, warn_of_misspelled
+from fedbus.agents.runtime.environment_checks import settings_classes as classes
+from fedbus.agents.runtime.settings import SettingsError, variables
 from fedbus.agents.tools.cli.main import LOGIN_VARIABLES
 from fedbus.bus.broker.settings import BusSettings
 

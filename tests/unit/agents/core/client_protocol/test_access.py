@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.agents.core.client_protocol import access
+from fedbus.agents.core.client_protocol import rate_limits
 from fedbus.agents.core.client_protocol.access import AccessTable
 from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, ROLES, AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.rate_limits import BURST_S, Failures, TokenBucket
@@ -174,7 +174,7 @@ def test_an_address_is_blocked_for_a_minute_after_too_many_failures() -> None:
 
 
 def test_a_limited_number_of_addresses_is_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(access, "FAILURES_REMEMBERED", 3)
+    monkeypatch.setattr(rate_limits, "FAILURES_REMEMBERED", 3)
     failures = Failures(1)
     for address in "abcd":
         failures.count(address, 0.0)

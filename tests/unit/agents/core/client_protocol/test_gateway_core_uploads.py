@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.client_protocol import effects, task_deadlines
+from fedbus.agents.core.client_protocol import declined_tasks, effects
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.declined_tasks import MIN_DECLINES
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
@@ -167,7 +167,7 @@ def reject_update(driver: Driver, client: ClientSession, lease: str) -> list[eff
 def test_a_task_whose_updates_are_always_rejected_is_abandoned_and_no_client_is_banned(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(task_deadlines, "MIN_OPEN_S", 0.0)
+    monkeypatch.setattr(declined_tasks, "MIN_OPEN_S", 0.0)
     driver = Driver(limits=LIMITS.model_copy(update={"max_rejections": 1, "max_address_rejections": 1}))
     clients = [driver.connect(name) for name in ("one", "two")]
     for attempt in range(MIN_DECLINES - 1):

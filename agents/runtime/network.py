@@ -1,0 +1,68 @@
+"""Tell this machine's network addresses from those of others.
+
+Requests to its own addresses bypass the proxies of the environment.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import socket
+from typing import Literal
+from urllib.parse import urlsplit
+
+
+def is_loopback(host: str) -> bool:
+    """Return True for ``localhost``, its subdomains, and every loopback address."""
+    host = host.rstrip(".")
+    if host == "localhost" or host.endswith(".localhost"):
+        return True
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    # Python before 3.13 does not count ::ffff:127.0.0.1 as loopback.
+    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
+
+
+def network_addresses(listens_on: str) -> list[str]:
+    """Return the hosts for URLs at which other devices may reach a server that listens on this address.
+
+    The address of the default route comes first. A laptop that only provides a hotspot has no such route.
+    """
+    if is_loopback(listens_on):
+        return []
+    if listens_on not in ("0.0.0.0", "::"):
+        return [f"[{listens_on}]" if ":" in listens_on else listens_on]
+    # Import it here, because all commands import this module.
+    import psutil
+
+    active = {name for name, state in psutil.net_if_stats().items() if state.isup}
+    found = []
+    for interface, entries in psutil.net_if_addrs().items():
+        if interface in active:
+            found += [entry.address for entry in entries if entry.family == socket.AF_INET]
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, contextlib.suppress(OSError):
+        # Connecting a UDP socket sends nothing, but chooses the local address. 192.0.2.1 is reserved for documentation.
+        probe.connect(("192.0.2.1", 9))
+        found.insert(0, probe.getsockname()[0])
+    return [address for address in dict.fromkeys(found) if not is_loopback(address)]
+
+
+def is_this_machine(url: str) -> bool:
+    """Return True if the URL's host is a loopback address or name."""
+    return is_loopback(urlsplit(url).hostname or "")
+
+
+def uses_proxy(url: str) -> bool:
+    """Return the ``trust_env`` argument of an httpx client for this URL: False for this machine.
+
+    With True, httpx creates a transport for each proxy in the environment, even if it does not use it. That fails for a
+    SOCKS proxy if an optional package is missing.
+    """
+    return not is_this_machine(url)
+
+
+def websocket_proxy(url: str) -> Literal[True] | None:
+    """Return the ``proxy`` argument of ``websockets.connect``: None for this machine, else True."""
+    return None if is_this_machine(url) else True
